@@ -68,6 +68,9 @@ CHOSEN: Mapping[str, dict[str, str]] = {
     "/console/new-schedule": {"cron": "0 4 29 2 *"},
     "/console/schedules/{schedule}/edit": {"cron": "0 5 29 2 *"},
     "/console/pause-schedules": {"until": f"{datetime.now(UTC) + timedelta(days=1):%Y-%m-%dT%H:%M}"},
+    "/console/jobs/{job_id}/move": {"to_queue": "dead"},
+    "/console/jobs/{job_id}/reprioritise": {"priority": "7"},
+    "/console/jobs/{job_id}/reschedule": {"at": f"{datetime.now(UTC) + timedelta(days=1):%Y-%m-%dT%H:%M}"},
     "/console/jobs/new": {"payload": "{}", "step": ""},
     "/console/views/{view_id}/rename": {"name": "another name"},
 }

@@ -46,6 +46,12 @@ def read_request(form: FormData, user: str) -> BulkRequest | None:
     return None
 
 
+def read_only_job(form: FormData) -> str | None:
+    """Returns the id of the ticked job if there is exactly one."""
+    ids = form.values("id", limit=limits.MAX_OPERATION_IDS)
+    return ids[0].lower() if len(ids) == 1 and not form.text("all") else None
+
+
 def _read_group(text: str) -> BulkGroup:
     queue, _, key = text.partition("/")
     if not queue or not key:
@@ -76,6 +82,13 @@ def default_pace(operation: BulkOperation) -> BulkPace | None:
     if request.action in REPLAY_ACTIONS:
         return BulkPace(rate, _STOP_AT, _trial_size(operation) if total > _trial_size(operation) else 0)
     return BulkPace(rate, request.stop_at_failure_rate)
+
+
+def shown_pace(operation: BulkOperation, form: FormData | None) -> BulkPace | None:
+    """The suggested pace, with the speed and the stop rule of the form if they are valid."""
+    suggested = default_pace(operation)
+    chosen = read_run(form, operation)[0] if form else None
+    return replace(chosen, pause_after=suggested.pause_after) if chosen and suggested else suggested
 
 
 def _trial_size(operation: BulkOperation) -> int:

@@ -5,6 +5,7 @@ import hashlib
 import time
 from dataclasses import replace
 from typing import Annotated, Any
+from urllib.parse import urlencode
 
 from litestar import Response, get, post
 from litestar.di import NamedDependency
@@ -139,11 +140,17 @@ async def _render_new(
 
 @post("/operations", **performs(catalog.BULK_CREATE))
 async def create_operation(ctx: Ctx, bulk_wakeup: NamedDependency[WakeupEvent]) -> Response[Any]:
-    """Counts the selected jobs and opens the confirmation. It changes no job."""
+    """Counts the selected jobs and opens the confirmation. It changes no job.
+
+    One ticked job gets the dialog of its own action.
+    """
     form = await ctx.form()
     request = forms.read_request(form, ctx.user)
     if request is None:
         return ctx.refuse(ctx.current_page(), "Select at least one job.")
+    if job_id := forms.read_only_job(form):
+        verb = BulkAction.DELETE if request.action is BulkAction.ERASE else request.action
+        return _open_dialog(ctx, f"{HOME}/jobs/{job_id}/{verb}")
     if name := forms.CHANGE_FIELDS.get(request.action):
         if not (value := form.text(name)):
             return await _render_new(ctx, request)
@@ -166,18 +173,29 @@ async def _count_jobs(
 ) -> Response[Any]:
     operation_id = await _choose_id(ctx.store, await limit_request(ctx.store, ctx.identity, request))
     try:
-        operation = await actions.create_operation(ctx.action, operation_id, request, wakeup=wakeup)
+        await actions.create_operation(ctx.action, operation_id, request, wakeup=wakeup)
     except TooManyOwnOperations as error:
         message = f"You have {len(error.own)} open operations. Finish or discard one first."
         return ctx.refuse(f"{HOME}/operations?state=open", message)
-    deadline = time.monotonic() + COUNT_WAIT_S
-    while operation.state is BulkState.COLLECTING and time.monotonic() < deadline:
-        await asyncio.sleep(0.03)
-        operation = await ctx.store.run(get_operation(operation_id))
+    operation = await wait_for_operation(ctx.store, operation_id, BulkState.COLLECTING)
     if operation.state is not BulkState.READY:
         return ctx.redirect(_page_of(operation_id))
-    # htmx follows a plain redirect, so the confirmation opens on the current page.
-    return Redirect(f"{ctx.console.settings.root_path}{_page_of(operation_id)}/run{suffix}", status_code=htmx.SEE_OTHER)
+    return _open_dialog(ctx, f"{_page_of(operation_id)}/run{suffix}")
+
+
+def _open_dialog(ctx: RequestContext, path: str) -> Response[Any]:
+    """Htmx follows a plain redirect, so the dialog opens on the current page."""
+    return Redirect(ctx.console.settings.root_path + path, status_code=htmx.SEE_OTHER)
+
+
+async def wait_for_operation(store: Store, operation_id: str, state: BulkState) -> BulkOperation:
+    """Returns the operation when it has left this state, or after `COUNT_WAIT_S`."""
+    deadline = time.monotonic() + COUNT_WAIT_S
+    operation = await store.run(get_operation(operation_id))
+    while operation.state is state and time.monotonic() < deadline:
+        await asyncio.sleep(0.03)
+        operation = await store.run(get_operation(operation_id))
+    return operation
 
 
 async def _choose_id(store: Store, request: BulkRequest) -> str:
@@ -198,13 +216,14 @@ def _form_key(request: BulkRequest) -> tuple[object, ...]:
 async def confirm_run(
     ctx: Ctx, operation_id: FromPath[str], is_recount: Annotated[bool, QueryParameter(name="recount")] = False
 ) -> Response[Any]:
-    """Asks before starting or continuing."""
+    """Asks before starting or continuing. After a recount, the address has the choices of the previous dialog."""
     view = await _read_permitted(ctx, operation_id)
     if not view.can_run:
         return ctx.redirect(_page_of(operation_id))
-    response = await _render_run(ctx, view, None, {})
-    if is_recount:
-        response.headers.update(htmx.dialog_headers())
+    if not is_recount:
+        return await _render_run(ctx, view, None, {})
+    response = await _render_run(ctx, view, FormData(list(ctx.request.query_params.multi_items())), {})
+    response.headers.update(htmx.dialog_headers())
     return response
 
 
@@ -219,10 +238,11 @@ async def run_operation(
     if left_out := forms.read_left_out_errors(form, view.operation):
         request = forms.without_errors(view.operation, left_out)
         if request is None:
-            return await _render_run(ctx, view, None, {"form": "Select at least one error."})
+            return await _render_run(ctx, view, form, {"form": "Select at least one error."})
         await actions.discard_operation(ctx.action, operation_id)
         request = replace(request, created_by=ctx.user, reason=ctx.action.reason)
-        return await _count_jobs(ctx, request, bulk_wakeup, "?recount=1")
+        choices = {name: form.text(name) for name in ("how", "rate", "stop_at")}
+        return await _count_jobs(ctx, request, bulk_wakeup, f"?recount=1&{urlencode(choices)}")
     pace, errors = forms.read_run(form, view.operation)
     if set(view.running_others) - set(form.text("others", limit=10_000).split(",")):
         errors["form"] = "Another operation has started on these jobs. Confirm again to continue."
@@ -252,7 +272,7 @@ async def _render_run(
         effect,
         risk,
         examples[:MAX_EXAMPLES],
-        forms.default_pace(operation),
+        forms.shown_pace(operation, form),
         forms.count_to_type(operation),
         form,
         errors,

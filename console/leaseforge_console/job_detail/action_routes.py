@@ -95,7 +95,7 @@ async def delete_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]
     except JobNotFound:
         if not data.state:
             raise
-        return ctx.redirect(f"{HOME}/jobs", "This job was already deleted.")
+        return ctx.redirect(list_or(ctx, f"{HOME}/jobs"), "This job was already deleted.")
     states = [state for state in JobState if state == data.state]
     try:
         await actions.delete_kept_job(
@@ -104,7 +104,7 @@ async def delete_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]
     except InvalidTransition as error:
         return await _conflict(ctx, job_id, error.state)
     return await undo.redirect_after_delete(
-        ctx, _list_or(ctx, f"{HOME}/jobs?q=queue:{job.queue}+state:{job.state}"), job
+        ctx, list_or(ctx, f"{HOME}/jobs?q=queue:{job.queue}+state:{job.state}"), job
     )
 
 
@@ -130,13 +130,13 @@ async def run_action(ctx: RequestContext, job_id: str, action: Awaitable[ResultC
     except InvalidTransition as error:
         return await _conflict(ctx, job_id, error.state)
     message = "This was already done." if result is ResultCode.ALREADY_DONE else message
-    return ctx.redirect(_list_or(ctx, f"{HOME}/jobs/{job_id}"), message)
+    return ctx.redirect(list_or(ctx, f"{HOME}/jobs/{job_id}"), message)
 
 
-def _list_or(ctx: RequestContext, path: str) -> str:
+def list_or(ctx: RequestContext, path: str) -> str:
     """Returns the list from which the action came, otherwise `path`."""
     page = ctx.current_page()
-    return page if page.partition("?")[0] in (f"{HOME}/jobs", f"{HOME}/leases") else path
+    return page if page.partition("?")[0] in (f"{HOME}/jobs", f"{HOME}/leases", f"{HOME}/delayed") else path
 
 
 async def _conflict(ctx: RequestContext, job_id: str, state: str) -> Response[Any]:

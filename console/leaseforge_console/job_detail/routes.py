@@ -24,7 +24,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
 from leaseforge_console.context import Ctx
-from leaseforge_console.job_detail import action_routes, edit_routes, new_routes
+from leaseforge_console.job_detail import action_routes, change_routes, edit_routes, new_routes
 from leaseforge_console.job_detail.downloads import as_file
 from leaseforge_console.job_detail.views import JobData, build_page, format_contents
 from leaseforge_console.layout import PageInfo
@@ -151,4 +151,4 @@ async def _download(job: Job, part: str, *, reveal: bool = False) -> Response[by
 
 
 routes = [show_job, show_panel, download_payload, download_result, confirm_reveal, reveal_job]
-routes += [*action_routes.routes, *edit_routes.routes, *new_routes.routes]
+routes += [*action_routes.routes, *change_routes.routes, *edit_routes.routes, *new_routes.routes]

@@ -125,11 +125,11 @@ async def test_only_selected_groups_are_retried_and_their_errors_are_named(opera
 async def test_confirmation_of_selected_rows_does_not_repeat_the_states_of_the_list(
     operator: Visitor, store: Store
 ) -> None:
-    [job_id] = await dead(store, 1)
+    ids = await dead(store, 2)
 
-    path = await prepare(operator, action="delete", q="state:dead state:completed", all="", id=job_id)
+    path = await prepare(operator, action="delete", q="state:dead state:completed", all="", id=ids)
 
-    assert "Queue All queues Selected 1 job" in await operator.text(f"{path}/run")
+    assert "Queue All queues Selected 2 jobs" in await operator.text(f"{path}/run")
 
 
 async def test_trial_tries_and_reports_each_error_of_each_queue(operator: Visitor, store: Store) -> None:
@@ -169,6 +169,21 @@ async def test_unticked_error_is_left_out_after_a_new_count(operator: Visitor, s
     await wait_for(store, path, "aborted")
     await run(operator, store, dialog.url.path.removesuffix("/run"))
     assert await states(store, ids) == ["ready", "ready", "dead"]
+
+
+async def test_unticking_an_error_keeps_the_other_choices(operator: Visitor, store: Store) -> None:
+    ids = await fail(store, "billing", "KeyError", 12) + await fail(store, "billing", "OSError", 1)
+    kept = (await store.run(get_job(ids[0]))).group
+    choices = {"how": "all", "rate": "900", "stop_at": ""}
+    path = await prepare(operator)
+
+    refused = await operator.submit(f"{path}/run", **choices)
+    dialog = await operator.submit(f"{path}/run", error=kept, **choices)
+
+    for page in (refused.text, dialog.text):
+        assert re.search(r'name="how"\s+value="(\w+)" checked', page)[1] == "all"
+        assert re.search(r'name="rate"\s+value="900"', page)
+        assert "900 per second, about 1.0 s. Change" in words(page)
 
 
 async def test_examples_are_only_jobs_that_differ(operator: Visitor, store: Store) -> None:
@@ -234,16 +249,16 @@ async def test_delete_dialog_warns_above_80_percent_memory(
 async def test_action_asks_for_its_new_value(
     operator: Visitor, store: Store, action: str, field: str, value: str
 ) -> None:
-    job, _ = await store.run(enqueue_jobs([new_job("echo", queue="mail") for _ in range(2)]))
+    *jobs, _ = await store.run(enqueue_jobs([new_job("echo", queue="mail") for _ in range(3)]))
     await dead(store, 1)
     await operator.get(OPERATIONS)
-    dialog = (await operator.post(OPERATIONS, action=action, q="state:ready", id=job.id)).text
+    dialog = (await operator.post(OPERATIONS, action=action, q="state:ready", id=[job.id for job in jobs])).text
     fields = hidden_fields(dialog, OPERATIONS)
 
     assert f'name="{field}"' in dialog
     assert (await operator.post(OPERATIONS, fields | {field: "not valid"})).status_code == 422
     operation = await run(operator, store, await prepare(operator, **fields, **{field: value}))
-    assert operation.counts.done == 1
+    assert operation.counts.done == 2
     assert value in str(operation.order.change)
 
 

@@ -68,8 +68,9 @@ TABLE = [
     Row("job.retry", "jobs:write", f"{JOB}/retry {JOB}/edit/retry", "POST /api/jobs/*/retry"),
     Row("job.requeue", "jobs:write", f"{JOB}/requeue", "POST /api/jobs/*/requeue"),
     Row("job.promote", "delayed:write", f"{JOB}/promote", "POST /api/delayed/*/promote"),
-    Row("job.reprioritise", "jobs:write", "", "POST /api/jobs/*/reprioritise", {"priority": 3}, f"{JOB}/promote"),
-    Row("job.reschedule", "jobs:write", "", "POST /api/jobs/*/reschedule", {"delay_seconds": 600}, f"{JOB}/promote"),
+    Row("job.move", "jobs:write", f"{JOB}/move"),
+    Row("job.reprioritise", "jobs:write", f"{JOB}/reprioritise", "POST /api/jobs/*/reprioritise", {"priority": 3}),
+    Row("job.reschedule", "jobs:write", f"{JOB}/reschedule", "POST /api/jobs/*/reschedule", {"delay_seconds": 600}),
     Row("job.cancel", "jobs:write", f"{JOB}/cancel", "POST /api/jobs/*/cancel"),
     Row("job.cancel", "delayed:write", "", "DELETE /api/delayed/*", like=f"{JOB}/promote"),
     Row("job.delete", "jobs:write", f"{JOB}/delete", "DELETE /api/jobs/*", like=f"{JOB}/retry"),
@@ -221,7 +222,7 @@ async def test_an_action_is_audited_and_refuses_callers_who_are_limited_to_other
             for headers in [bearer] if path.startswith("/console") else [bearer, limited_token]:
                 await check_refusal(store, await send(headers), queue, opt[RULE].audit)
             assert changes(before, stored(redis_url)) == {}
-            limit_root(redis_url, None if queue == "*" else [queue])
+            limit_root(redis_url, None if queue == "*" else [queue, form.fields.get("to_queue", queue)])
         answer = await send(bearer)
 
     assert answer.status_code < 400, words(answer.text)

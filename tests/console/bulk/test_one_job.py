@@ -1,0 +1,111 @@
+"""An action on one ticked job is that job's own action."""
+
+import pytest
+
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job
+from leaseforge.features.bulk.actions import list_operations
+from leaseforge.model.validation import new_job
+from leaseforge_console.bulk import routes
+from tests.api.support import claim_job, kill_job
+from tests.console.browsing import hidden_fields, words
+from tests.support.bulk_rounds import TOMORROW
+
+
+@pytest.fixture(autouse=True)
+def _allow_a_slow_machine(monkeypatch):
+    monkeypatch.setattr(routes, "COUNT_WAIT_S", 60)
+
+
+async def add_job(store, state):
+    if state == "dead":
+        return await kill_job(store, "mail")
+    if state == "running":
+        return (await claim_job(store, "mail")).id
+    job = await store.run(enqueue_job(new_job("echo", queue="mail", delay_ms=600_000)))
+    if state != "scheduled":
+        await store.run(cancel_job(job.id, action_id="test") if state == "cancelled" else delete_job(job.id))
+    return job.id
+
+
+async def tick_and_confirm(visitor, page, action, job_id, **typed):
+    """Returns the text of the dialog, and the answer to it."""
+    await visitor.get(page)
+    path = (await visitor.post("/console/operations", action=action, id=job_id, htmx=True)).headers["location"]
+    dialog = (await visitor.get(path, htmx=True)).text
+    return words(dialog), await visitor.post(path, hidden_fields(dialog, path) | typed, htmx=True)
+
+
+@pytest.mark.parametrize(
+    ("page", "state", "action", "typed", "toast", "after"),
+    [
+        ("jobs?q=queue:mail", "dead", "retry", {}, "Job retried.", {"state": "ready"}),
+        ("jobs", "cancelled", "requeue", {}, "The job will run again.", {"state": "ready"}),
+        ("jobs", "dead", "delete", {}, "Deleted job", {"state": "deleted"}),
+        ("jobs", "deleted", "restore", {}, "Job restored.", {"state": "scheduled"}),
+        ("jobs", "deleted", "erase", {}, "It cannot be restored.", {}),
+        ("leases", "running", "restart", {}, "Job restarted.", {"state": "ready"}),
+        ("delayed", "scheduled", "promote", {}, "The job is ready to run.", {"state": "ready"}),
+        ("delayed", "scheduled", "cancel", {}, "Job cancelled.", {"state": "cancelled"}),
+        ("delayed", "scheduled", "reprioritise", {"priority": " 7"}, "Priority changed to 7.", {"priority": 7}),
+        ("delayed", "scheduled", "move", {"to_queue": "slow"}, "Job moved to slow.", {"queue": "slow"}),
+        (
+            "delayed",
+            "scheduled",
+            "reschedule",
+            {"at": f"{TOMORROW:%Y-%m-%dT%H:%M}"},
+            "Job rescheduled to",
+            {"due_at": TOMORROW.replace(second=0, microsecond=0)},
+        ),
+    ],
+)
+async def test_it_stays_on_the_list_and_shows_a_toast(operator, store, *, page, state, action, typed, toast, after):
+    await store.run(enqueue_job(new_job("other", queue="slow")))
+    job_id = await add_job(store, state)
+
+    dialog, answer = await tick_and_confirm(operator, f"/console/{page}", action, job_id, **typed)
+
+    assert "this" in dialog
+    assert "All queues" not in dialog
+    assert answer.headers["location"] == f"/console/{page}"
+    assert toast in await operator.text(answer.headers["location"])
+    for name, value in after.items():
+        assert getattr(await store.run(get_job(job_id, with_deleted=True)), name) == value
+    assert (await store.run(list_operations())).total == (action == "move")
+
+
+@pytest.mark.parametrize(
+    ("action", "field", "value", "error"),
+    [
+        ("move", "to_queue", "none", "This queue does not exist."),
+        ("move", "to_queue", "not valid", "Must"),
+        ("reprioritise", "priority", "high", "Enter a whole number."),
+        ("reprioritise", "priority", "9" * 12, "Must be"),
+        ("reschedule", "at", "soon", "Must be a date and time"),
+    ],
+)
+async def test_an_invalid_value_stays_in_the_dialog_with_the_reason(operator, store, *, action, field, value, error):
+    job_id = await add_job(store, "scheduled")
+
+    _, answer = await tick_and_confirm(operator, "/console/jobs", action, job_id, **{field: value, "reason": "why"})
+
+    assert answer.status_code == 422
+    assert error in words(answer.text)
+    assert f'value="{value}"' in answer.text
+    assert 'value="why"' in answer.text
+
+
+@pytest.mark.parametrize(("action", "typed"), [("move", {"to_queue": "slow"}), ("reprioritise", {"priority": "1"})])
+async def test_a_job_that_no_longer_waits_stays_as_it_is(operator, store, action, typed):
+    await store.run(enqueue_job(new_job("other", queue="slow")))
+    job_id = await add_job(store, "dead")
+    before = await store.run(get_job(job_id))
+
+    dialog = await operator.text(f"/console/jobs/{job_id}/{action}")
+    answer = await operator.post(f"/console/jobs/{job_id}/{action}", typed)
+    page = await operator.get(answer.headers["location"]) if answer.is_redirect else answer
+
+    assert "The job's state is now failed." in dialog
+    assert "Nothing was changed." in words(page.text)
+    assert await store.run(get_job(job_id)) == before

@@ -4,8 +4,9 @@ import re
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta, tzinfo
 
-from leaseforge.model.jobs import JobState
+from leaseforge.model.jobs import Job, JobState
 from leaseforge_console.payloads import visible
+from leaseforge_control.jobs.arguments import describe_arguments
 
 TIME_ZONE: ContextVar[tzinfo] = ContextVar("time_zone", default=UTC)
 """The time zone of the user who sent the current request."""
@@ -163,6 +164,13 @@ def short(identifier: str) -> str:
     return identifier if len(identifier) <= 12 else f"{identifier[:8]}…"
 
 
+def job_summary(job: Job) -> str:
+    """Tells jobs of one type apart: by their search fields, or else by their tags and their arguments or id."""
+    if job.search:
+        return " · ".join(field.replace(":", " ", 1) for field in job.search[:3])
+    return " · ".join([*job.tags[:2], describe_arguments(job) or short(job.id)])
+
+
 def worker_name(worker_id: str) -> str:
     """`host:pid` for an id that a worker has generated, as on the page of that worker."""
     return re.sub(r"-(\d+)-[0-9a-f]{10}$", r":\1", worker_id)
@@ -206,6 +214,7 @@ FILTERS = {
         about,
         worker_name,
         short,
+        job_summary,
         plural,
         state_label,
         wait_label,

@@ -46,6 +46,22 @@ def shown(content: bytes | None, content_type: str = "application/json", *, reve
     return _text_or_bytes(content)
 
 
+def masked_json(content: bytes) -> Any:
+    """Decodes JSON and masks its secrets. Raises ValueError if it is invalid or nested too deep."""
+    try:
+        return _masked(decode_exactly(content))[0]
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise ValueError("not valid JSON") from error
+
+
+def masked_text(content: bytes, content_type: str) -> str:
+    """Returns what `shown` shows of content that is not valid JSON. Empty for binary content."""
+    try:
+        return base64.b64decode(shown(content, content_type).base64 or "").decode()
+    except UnicodeDecodeError:
+        return ""
+
+
 def _text_or_bytes(content: bytes) -> MaskedText:
     """Masks secrets in text. Binary content is not changed."""
     try:

@@ -6,17 +6,22 @@ from msgspec import UNSET, structs
 
 from leaseforge.model.query import JobQuery
 from leaseforge_api.dependencies import PageDep, ReaderDep
-from leaseforge_api.jobs.lists import JOB_QUERY, JobPage, read_job_page
+from leaseforge_api.jobs.lists import JOB_QUERY, Arguments, JobPage, read_argument_page, read_job_page
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 
 
 @get("/", summary="List jobs", **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN))
-async def index(reader: ReaderDep, job_query: NamedDependency[JobQuery], page: PageDep) -> JobPage:
+async def index(
+    reader: ReaderDep, job_query: NamedDependency[JobQuery], page: PageDep, arguments: Arguments = None
+) -> JobPage:
     """Jobs of all queues that match, without payloads. A producer sees its own jobs only.
 
     A request checks up to about 5,000 jobs. Follow `next` until it is null, even after an empty page.
+    With `arguments` it reads the payloads of up to 20,000 jobs or 8 MiB, and only those that the caller may read.
     """
+    if arguments is not None:
+        return await read_argument_page(reader, job_query, arguments, page)
     if reader.identity.can(Permission.JOBS_READ):
         return await read_job_page(reader, job_query, page)
     own = await read_job_page(reader, job_query.narrow(creator=reader.identity.username), page)

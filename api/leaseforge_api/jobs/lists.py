@@ -18,6 +18,7 @@ from leaseforge_api.dependencies import StoreDep
 from leaseforge_api.field_types import unix_ms
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageRequest, QueueFilter
+from leaseforge_control.jobs.arguments import MAX_TEXT
 from leaseforge_control.reads.reader import Reader
 
 MAX_QUERY_LENGTH = 4096
@@ -36,6 +37,9 @@ class JobPage(Struct, frozen=True):
 
     If it is null, the server searched `searched` of `of` jobs for this page. Callers who may only read their own jobs
     get no `searched`, and `of` is null. A page may have few items although `next` leads to more.
+
+    A search in `arguments` has no `counts`. It always has `searched` and `of`, which count only jobs whose payload the
+    caller may read. `skipped` of the searched jobs had a payload over 64 KiB.
     """
 
     items: list[JobResponse]
@@ -44,6 +48,7 @@ class JobPage(Struct, frozen=True):
     counts: MatchCounts | UnsetType = UNSET
     searched: int | UnsetType = UNSET
     of: int | UnsetType | None = UNSET
+    skipped: int | UnsetType = UNSET
 
 
 class DeadPurgeCutoff(Struct, frozen=True, forbid_unknown_fields=True):
@@ -60,6 +65,13 @@ class DeadPage(JobPage, frozen=True, kw_only=True):
 
 QueryText = Annotated[
     str, QueryParameter(max_length=MAX_QUERY_LENGTH, description="A search, such as `order:4711 state:failed`.")
+]
+Arguments = Annotated[
+    str | None,
+    QueryParameter(
+        max_length=MAX_TEXT,
+        description="With all these words in the masked payload, such as `7003` or `customer:7003`.",
+    ),
 ]
 States = Annotated[
     list[JobState] | None,
@@ -135,6 +147,20 @@ JOB_QUERY = {"job_query": Provide(read_query)}
 async def read_job_page(reader: Reader, query: JobQuery, page: PageRequest) -> JobPage:
     """Reads one page of matching jobs."""
     return (await _read_page(reader, query, page))[0]
+
+
+async def read_argument_page(reader: Reader, query: JobQuery, text: str, page: PageRequest) -> JobPage:
+    """Searches the arguments of the next matching jobs."""
+    result = await reader.search_arguments(query, text, cursor=page.position, limit=page.limit)
+    found = result.found
+    return JobPage(
+        items=[listed_job_response(reader.identity, job) for job in found.items],
+        total=found.total,
+        next=None if found.next is None else page.cursor_for(found.next),
+        searched=found.searched,
+        of=result.selected,
+        skipped=result.skipped,
+    )
 
 
 async def read_dead_page(reader: Reader, query: JobQuery, page: PageRequest) -> DeadPage:

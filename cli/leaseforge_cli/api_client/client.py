@@ -4,6 +4,7 @@ import http.client
 import os
 import ssl
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Self
 from urllib.parse import quote, urlencode, urlsplit
@@ -146,16 +147,16 @@ class ApiClient:
         page: dict[str, Any] = {}
         items: list[Any] = []
         first: dict[str, Any] = {}
-        searched = 0
+        sums: Counter[str] = Counter()
         for _ in range(MAX_PAGES):
             page = self.get(path, limit=min(PAGE_SIZE, limit - len(items)), cursor=page.get("next"), **query)
             first = first or page
             items += page["items"]
-            searched += page.get("searched") or 0
+            sums.update({name: page.get(name) or 0 for name in ("searched", "skipped")})
             if page.get("next") is None or len(items) >= limit:
                 break
         totals: dict[str, Any] = {name: first[name] for name in ("total", "counts") if name in first}
-        return {**page, **totals, "items": items} | ({"searched": searched} if "searched" in page else {})
+        return {**page, **totals, "items": items} | {name: count for name, count in sums.items() if name in page}
 
     def send(
         self,

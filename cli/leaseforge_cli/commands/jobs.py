@@ -63,6 +63,7 @@ def jobs() -> None:
     multiple=True,
     help="state; repeat for several",
 )
+@click.option("--arguments", metavar="TEXT", help="words in the arguments; reads the payload of each job")
 @search_options
 @limit_option("jobs")
 @json_option
@@ -74,6 +75,15 @@ def list_jobs(limit: int, as_json: bool, **filters: Any) -> None:
     with api_client() as client:
         page = client.get_list("jobs", limit=limit, **filters)
     print_page(page, COLUMNS, as_json=as_json, noun="jobs")
+    if "skipped" in page and not as_json:
+        click.echo(_describe_argument_search(page), err=True)
+
+
+def _describe_argument_search(page: dict[str, Any]) -> str:
+    searched, selected = page["searched"], page["of"]
+    extent = f"{searched:,} of {count_of(selected, 'job')}" if page["next"] and selected else count_of(searched, "job")
+    skipped = f"; skipped {page['skipped']:,} with a payload over 64 KiB" if page["skipped"] else ""
+    return f"searched the arguments of {extent}{skipped}"
 
 
 @jobs.command()

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from urllib.parse import urlencode
 
 from leaseforge.features.bulk.calls import DROPPED
@@ -16,10 +17,13 @@ from leaseforge.features.bulk.model import (
     BulkState,
 )
 from leaseforge.model.jobs import ErrorGroup, Job, JobState
+from leaseforge.model.query import Term
+from leaseforge.model.ranges import TIME_NAMES
 from leaseforge_auth.access.identity import Identity
 from leaseforge_console.bulk.forms import DESTRUCTIVE
 from leaseforge_console.filters import exact, plural, state_label
 from leaseforge_console.forms import FormData
+from leaseforge_console.jobs.query_times import describe_time
 from leaseforge_console.tables import Pager
 from leaseforge_console.undo import undo_fields
 from leaseforge_control.actions.bulk_permissions import can_run, touched_queues
@@ -37,7 +41,7 @@ WORDING = {
     BulkAction.REQUEUE: ("Retry", "retried", "Completed jobs repeat their work, and their results are cleared."),
     BulkAction.CANCEL: ("Cancel", "cancelled", "Waiting jobs will not run. Running jobs are asked to stop."),
     BulkAction.DELETE: ("Delete", "deleted", ""),
-    BulkAction.PROMOTE: ("Run", "made ready", "Jobs run now instead of at their scheduled time."),
+    BulkAction.PROMOTE: ("Run", "queued to run", "Jobs run now instead of at their scheduled time."),
     BulkAction.RESTORE: ("Restore", "restored", "Jobs return to their previous state. Waiting jobs will run."),
     BulkAction.ERASE: ("Erase", "erased", "Payloads and histories are removed. This cannot be undone."),
     BulkAction.MOVE: ("Move", "moved", "Attempts, history and log start again."),
@@ -98,13 +102,19 @@ def describe_scope(request: BulkRequest) -> list[tuple[str, str]]:
     rows = {
         "Errors" if len(query.values("group")) > 1 else "Error": request.about,
         "Queue": ", ".join(query.values("queue")) or "All queues",
-        "Matching": " ".join(str(term) for term in query.terms if term.sign or term.name not in shown),
+        "Matching": " ".join(_describe_term(term) for term in query.terms if term.sign or term.name not in shown),
         "Selected": plural(len(query.values("id")), "job") if query.values("id") else "",
         "Move to": change.to_queue,
         "New priority": "" if change.priority is None else str(change.priority),
         "New time": exact(change.at) if change.at else "",
     }
     return [(label, text) for label, text in rows.items() if text]
+
+
+def _describe_term(term: Term) -> str:
+    if term.name not in TIME_NAMES:
+        return str(term)
+    return f"{term.sign}{term.name}:({describe_time(term, datetime.now(UTC))})"
 
 
 def describe_risk(group: ErrorGroup, worker_releases: Iterable[str]) -> list[tuple[str, str]]:

@@ -1,5 +1,6 @@
 """The page "Delayed": scheduled and retrying jobs by due time."""
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any
@@ -18,10 +19,14 @@ from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import Ctx
 from leaseforge_console.delayed.views import RANGES, STEPS_S, DelayedPage, DueTimes, choose_range
+from leaseforge_console.jobs.argument_search import offer_search
+from leaseforge_console.jobs.query_times import field_text, resolve_typed_query
 from leaseforge_console.jobs.routes import describe_search_error, is_search, load_jobs
+from leaseforge_console.jobs.short_ids import expand_short_id
 from leaseforge_console.jobs.views import JobList
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
+from leaseforge_console.paths import HOME
 from leaseforge_control.actions.catalog import DELAYED
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
@@ -61,20 +66,29 @@ async def _read_due_times(store: Store, now: datetime, queues: list[str], second
 
 @get("/delayed", **permission(Permission.DELAYED_READ))
 async def list_delayed(
-    ctx: Ctx, q: FromQuery[str] = "", cursor: FromQuery[str] = "", seconds: FromQuery[int] = 0
+    ctx: Ctx, q: FromQuery[str] = "", add: FromQuery[str] = "", cursor: FromQuery[str] = "", seconds: FromQuery[int] = 0
 ) -> Response[Any]:
-    """Lists the delayed jobs that match `q`. `seconds` is the range of the chart."""
-    search, seconds = q.strip(), seconds if seconds in RANGES else 0
+    """Lists the delayed jobs that match `q`. `seconds` is the range of the chart.
+
+    The search field sends its text as `add`.
+    """
+    search, seconds = add.strip() or field_text(q.strip()), seconds if seconds in RANGES else 0
 
     def build(snapshot: Snapshot, data: _Data) -> DelayedPage:
         held = sum(queue.held for queue in snapshot.queues if data[0].query.allows("queue", queue.name))
         return DelayedPage(search, seconds, *data, held)
 
     try:
+        if add:
+            typed = await ctx.store.run(resolve_typed_query(add))
+            return ctx.redirect(HOME + DelayedPage(str(typed), seconds).path())
         query = (await ctx.store.run(resolve_query(parse_query(search)))).narrow(state=DELAYED)
         if is_search(query):
             snapshot = await ctx.snapshot()
-            page = build(snapshot, await _load(ctx.reader, snapshot, ctx.console.cache, query, cursor, seconds))
+            jobs, due = await _load(ctx.reader, snapshot, ctx.console.cache, query, cursor, seconds)
+            if not jobs.found.items and (by_id := await expand_short_id(ctx.reader, query)):
+                jobs = await load_jobs(ctx.reader, snapshot, by_id, "")
+            page = replace(build(snapshot, (jobs, due)), argument_path=offer_search(ctx.identity, query))
             return await ctx.render("delayed/index.html", page, INFO, snapshot)
         topic = Topic(_load_shared, (ctx.console.cache, query, cursor, seconds))
         return await ctx.render_live("delayed/index.html", LivePage(topic, INFO, build))

@@ -38,6 +38,8 @@ class DelayedPage:
     held: int = 0
     """Jobs that wait for their key. The sidebar and the queues count them as waiting."""
     error: str = ""
+    argument_path: str | None = None
+    """The search in arguments that the page offers."""
 
     def path(self, **changes: str | int) -> str:
         """The address of this page with some parameters changed."""

@@ -1,13 +1,15 @@
-"""The list of jobs. Its only filter is `q`, a text in the search language."""
+"""The list of jobs. `q` is a text in the search language, and `arguments` a search in payloads."""
 
 import asyncio
 from dataclasses import replace
-from typing import Any
+from typing import Annotated, Any
 from urllib.parse import parse_qs
 
 from litestar import Response, get
-from litestar.params import FromQuery
+from litestar.params import FromQuery, QueryParameter
 
+from leaseforge.features.search.counts import JobCounts
+from leaseforge.features.search.find import JobPage
 from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, QueueNotFound
@@ -16,15 +18,19 @@ from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_auth.accounts.saved_views import list_views
+from leaseforge_auth.accounts.saved_views import SavedView, list_views
 from leaseforge_auth.errors import QueueNotPermitted
-from leaseforge_console.context import Ctx
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.jobs import export, history, saved_views, suggestions
+from leaseforge_console.jobs.argument_search import ArgumentList, offer_search
+from leaseforge_console.jobs.query_times import field_text, resolve_typed_query
+from leaseforge_console.jobs.short_ids import expand_short_id
 from leaseforge_console.jobs.views import PAGE_SIZE, JobList, JobsPage, jobs_path
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
-from leaseforge_control.jobs.leases import describe_leases
+from leaseforge_control.jobs.arguments import add_arguments
+from leaseforge_control.jobs.leases import LeaseInfo, describe_leases
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.reads.queries import is_limited_search
@@ -32,6 +38,7 @@ from leaseforge_control.reads.reader import SHARED, Reader
 
 INFO = PageInfo("Jobs", "jobs")
 _MAX_EMPTY_PAGES = 10
+_Progress = Annotated[int, QueryParameter(ge=0, le=limits.MAX_OFFSET)]
 
 
 async def load_jobs(reader: Reader, snapshot: Snapshot, query: JobQuery, cursor: str) -> JobList:
@@ -57,9 +64,36 @@ async def load_jobs(reader: Reader, snapshot: Snapshot, query: JobQuery, cursor:
         claimed_ahead = sum(queue.claimed_ahead for queue in snapshot.queues if query.allows("queue", queue.name))
     has_filters = is_search(query.without("state"))
     held = 0 if has_filters else sum(queue.held for queue in snapshot.queues if query.allows("queue", queue.name))
+    found, leases = await _add_details(reader, snapshot, found)
+    return JobList(query, cursor, found, counts, total, claimed_ahead, leases, held)
+
+
+async def _add_details(reader: Reader, snapshot: Snapshot, found: JobPage) -> tuple[JobPage, dict[str, LeaseInfo]]:
+    """Returns the page with the arguments of its jobs, and the leases of the running ones."""
     running = [job for job in found.items if job.state is JobState.RUNNING]
     leases = {lease.job.id: lease for lease in await reader.run(describe_leases(running, snapshot))}
-    return JobList(query, cursor, found, counts, total, claimed_ahead, leases, held)
+    return replace(found, items=tuple(await reader.run(add_arguments(found.items)))), leases
+
+
+async def _search_arguments(
+    reader: Reader, snapshot: Snapshot, query: JobQuery, text: str, cursor: str, *, searched: int, skipped: int
+) -> ArgumentList:
+    result = await reader.search_arguments(query, text, cursor=cursor or None, limit=PAGE_SIZE)
+    found, leases = await _add_details(reader, snapshot, result.found)
+    return ArgumentList(
+        query,
+        cursor,
+        found,
+        counts=JobCounts(None, None, None, 0),
+        total=found.total,
+        claimed_ahead=0,
+        leases=leases,
+        arguments=text,
+        excerpts=result.excerpts,
+        searched=searched + found.searched,
+        skipped=skipped + result.skipped,
+        selected=result.selected,
+    )
 
 
 async def _load_shared(store: Store, snapshot: Snapshot, query: JobQuery, cursor: str) -> JobList:
@@ -68,19 +102,34 @@ async def _load_shared(store: Store, snapshot: Snapshot, query: JobQuery, cursor
 
 @get("/jobs", **permission(Permission.JOBS_READ))
 async def list_jobs(
-    ctx: Ctx, q: FromQuery[str] = "", add: FromQuery[str] = "", cursor: FromQuery[str] = ""
+    ctx: Ctx,
+    *,
+    q: FromQuery[str] = "",
+    add: FromQuery[str] = "",
+    cursor: FromQuery[str] = "",
+    arguments: FromQuery[str] = "",
+    searched: _Progress = 0,
+    skipped: _Progress = 0,
 ) -> Response[Any]:
-    """Lists the jobs that match `q`. The search field sends new terms as `add`."""
+    """Lists the jobs that match `q`, and have `arguments`. The search field sends new terms as `add`."""
     saved = await list_views(ctx.store, ctx.user)
     try:
-        query = await ctx.store.run(resolve_query(parse_query(f"{q} {add}")))
         if add:
-            return ctx.redirect(HOME + jobs_path(JobQuery(tuple(dict.fromkeys(query.terms)))))
+            query = await ctx.store.run(resolve_typed_query(f"{field_text(q)} {add}"))
+            return ctx.redirect(HOME + jobs_path(JobQuery(tuple(dict.fromkeys(query.terms))), arguments=arguments))
+        query = await ctx.store.run(resolve_query(parse_query(q)))
+        if text := arguments.strip():
+            snapshot = await ctx.snapshot()
+            matches = await _search_arguments(
+                ctx.reader, snapshot, query, text, cursor, searched=searched, skipped=skipped
+            )
+            return await _render_search(ctx, snapshot, saved, matches)
         if is_search(query):
             snapshot = await ctx.snapshot()
-            is_limited = is_limited_search(ctx.identity, query) and not query.values("queue")
-            page = JobsPage(query, saved, await load_jobs(ctx.reader, snapshot, query, cursor), is_limited=is_limited)
-            return await ctx.render("jobs/index.html", page, INFO, snapshot)
+            jobs = await load_jobs(ctx.reader, snapshot, query, cursor)
+            if not jobs.found.items and (by_id := await expand_short_id(ctx.reader, query)):
+                return ctx.redirect(HOME + jobs_path(by_id))
+            return await _render_search(ctx, snapshot, saved, jobs)
         live_page = LivePage(Topic(_load_shared, (query, cursor)), INFO, lambda _, jobs: JobsPage(query, saved, jobs))
         return await ctx.render_live("jobs/index.html", live_page)
     except (BadInput, QueueNotFound) as error:
@@ -89,8 +138,23 @@ async def list_jobs(
             status = 200  # the view exists, although its search is no longer valid
     except QueueNotPermitted as error:
         status, text = 403, await ctx.explain_refusal(error)
-    page = JobsPage(JobQuery(), saved, typed=f"{q} {add}".strip(), error=text)
+    page = JobsPage(JobQuery(), saved, typed=f"{field_text(q)} {add}".strip(), error=text)
     return await ctx.render("jobs/index.html", page, INFO, status=status)
+
+
+async def _render_search(
+    ctx: RequestContext, snapshot: Snapshot, saved: tuple[SavedView, ...], jobs: JobList
+) -> Response[str]:
+    identity, query = ctx.identity, jobs.query
+    is_limited = identity.queues is not None if jobs.arguments else is_limited_search(identity, query)
+    page = JobsPage(
+        query,
+        saved,
+        jobs,
+        is_limited=is_limited and not query.values("queue"),
+        argument_path=offer_search(identity, query, jobs.arguments),
+    )
+    return await ctx.render("jobs/index.html", page, INFO, snapshot)
 
 
 def describe_search_error(error: BadInput | QueueNotFound) -> tuple[int, str]:

@@ -17,7 +17,9 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import STATE_LABELS, plural
-from leaseforge_console.jobs.views import PERIODS, jobs_path
+from leaseforge_console.jobs.argument_search import offer_search
+from leaseforge_console.jobs.query_times import PERIODS, field_text, parse_typed_query
+from leaseforge_console.jobs.views import jobs_path
 
 MAX_SUGGESTIONS = 12
 _MAX_COUNTED = 3
@@ -27,8 +29,8 @@ _FILTERS = {
     "state": "waiting, running, failed…",
     "tag": "Exact tag",
     "error": "Text in the last error",
-    "created": "1h, 7d or a date",
-    "finished": "1h, 7d or a date",
+    "created": "1h, a date or 08:00..09:30",
+    "finished": "1h, a date or 08:00..09:30",
     "key": "Fairness key",
     "creator": "User or token",
     "priority": "5, >=5 or 1..9",
@@ -60,7 +62,7 @@ async def suggest_filters(ctx: Ctx, q: FromQuery[str] = "", add: FromQuery[str] 
 
 async def _suggest(ctx: RequestContext, applied: str, typed: str) -> AsyncIterator[Suggestion]:
     before, space, last = typed.rpartition(" ")
-    query = parse_query(f"{applied} {before}")
+    query = parse_typed_query(f"{field_text(applied)} {before}")
     sign = last[0] if last.startswith(("-", "+")) else ""
     last = last.removeprefix(sign)
     name, text = last.split(":", 1) if ":" in last else (WORD, last)
@@ -82,6 +84,8 @@ async def _suggest(ctx: RequestContext, applied: str, typed: str) -> AsyncIterat
             if text.lower() in value.lower():
                 yield complete(field, value, PERIODS.get(value, ""))
     if text and name == WORD:
+        if not sign and (path := offer_search(ctx.identity, _add(query, Term(WORD, text)))):
+            yield Suggestion(Term("arguments", text), "Search in arguments", path)
         yield complete("error", text, _FILTERS["error"])
 
 

@@ -1,25 +1,28 @@
 """The list of jobs: its filter chips, state tabs and pager."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from urllib.parse import urlencode
 
 from leaseforge.features.search.counts import JobCounts
 from leaseforge.features.search.find import JobPage
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import SUBSTATES, WORD, JobQuery, Term
-from leaseforge.model.ranges import RANGE_NAMES
+from leaseforge.model.ranges import RANGE_NAMES, TIME_NAMES
 from leaseforge_auth.accounts.saved_views import SavedView
 from leaseforge_console.bulk.selection import SelectionBar, selection_bar
 from leaseforge_console.filters import STATE_LABELS, plural
+from leaseforge_console.jobs.query_times import describe_time
 from leaseforge_control.jobs.leases import LeaseInfo
 
 PAGE_SIZE = 50
-PERIODS = {"15m": "last 15 min", "1h": "last hour", "24h": "last 24 hours", "7d": "last 7 days"}
 
 
-def jobs_path(query: JobQuery, cursor: str = "") -> str:
+def jobs_path(query: JobQuery, cursor: str = "", *, arguments: str = "") -> str:
     """The path of the list of these jobs."""
-    parameters = {name: value for name, value in (("q", str(query)), ("cursor", cursor)) if value}
+    values = {"q": str(query), "arguments": arguments, "cursor": cursor}
+    parameters = {name: value for name, value in values.items() if value}
     return f"/jobs?{urlencode(parameters)}" if parameters else "/jobs"
 
 
@@ -56,6 +59,19 @@ class JobList:
     """The running jobs of the page, by id."""
     held: int = 0
     """Scheduled jobs that wait for their key. Like all pages, the tabs count them as waiting. 0 in a search."""
+    arguments: str = ""
+    """The text of a search in arguments."""
+    excerpts: Mapping[str, str] = field(default_factory=dict)
+    """The arguments around its match, by job id."""
+
+    def path(self, query: JobQuery, cursor: str = "") -> str:
+        """The path of another list with the same search in arguments."""
+        return jobs_path(query, cursor, arguments=self.arguments)
+
+    @property
+    def next_path(self) -> str:
+        """The path of the next page."""
+        return self.path(self.query, self.found.next or "")
 
     @property
     def tabs(self) -> list[Tab]:
@@ -70,7 +86,7 @@ class JobList:
             is_current = set(query.terms) == set(self.query.terms)
             return Tab(
                 label.capitalize(),
-                jobs_path(query),
+                self.path(query),
                 is_current,
                 count if self.total is None or not is_current else self.total,
             )
@@ -88,10 +104,10 @@ class JobList:
     @property
     def page_links(self) -> list[tuple[str, str, str]]:
         """Path, label and `rel` of the pager's buttons. Cursors only lead forward."""
-        links = [(jobs_path(self.query), "First page", "first")] if self.cursor else []
+        links = [(self.path(self.query), "First page", "first")] if self.cursor else []
         if self.found.next:
             label = "Next" if len(self.found.items) == PAGE_SIZE else "Continue search"
-            links.append((jobs_path(self.query, self.found.next), label, "next"))
+            links.append((self.next_path, label, "next"))
         return links
 
     @property
@@ -113,6 +129,13 @@ class JobsPage:
     error: str = ""
     is_limited: bool = False
     """True if the search left out the queues that the user has no access to."""
+    argument_path: str | None = None
+    """The search in arguments that the page offers."""
+
+    @property
+    def arguments(self) -> str:
+        """The text of a search in arguments."""
+        return self.jobs.arguments if self.jobs else ""
 
     @property
     def chips(self) -> list[Chip]:
@@ -121,7 +144,8 @@ class JobsPage:
         for term in self.query.terms:
             stands_alone = term.sign == "+" or term.name == WORD or term.name in RANGE_NAMES
             groups.setdefault(term if stands_alone else (term.name, term.sign), []).append(term)
-        return [self._chip(terms) for terms in groups.values()]
+        chips = [self._chip(terms) for terms in groups.values()]
+        return [*chips, Chip("arguments", self.arguments, jobs_path(self.query))] if self.arguments else chips
 
     @property
     def suggestion(self) -> tuple[str, str] | None:
@@ -135,7 +159,11 @@ class JobsPage:
 
     def _chip(self, terms: list[Term]) -> Chip:
         name = terms[0].name
-        labels = STATE_LABELS if name in ("state", "was") else PERIODS if name in RANGE_NAMES else {}
+        labels = STATE_LABELS if name in ("state", "was") else {}
         values = ", ".join(labels.get(term.value, term.value) for term in terms)
+        if name in TIME_NAMES:
+            values = describe_time(terms[0], datetime.now(UTC))
         rest = JobQuery(tuple(term for term in self.query.terms if term not in terms))
-        return Chip(name, f"not {values}" if terms[0].sign == "-" else values, jobs_path(rest))
+        return Chip(
+            name, f"not {values}" if terms[0].sign == "-" else values, jobs_path(rest, arguments=self.arguments)
+        )

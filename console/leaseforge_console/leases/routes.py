@@ -8,7 +8,7 @@ from litestar import Response, get, post
 from litestar.params import FromPath, FromQuery, QueryParameter
 
 from leaseforge.core.queries.jobs import get_job_summary
-from leaseforge.features.leases.running import list_running, select_stuck
+from leaseforge.features.leases.running import list_running, read_running_jobs, select_stuck
 from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
@@ -23,7 +23,8 @@ from leaseforge_console.leases import views
 from leaseforge_console.live import LivePage
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import leases as actions
-from leaseforge_control.jobs.leases import LeaseFilter, read_leases
+from leaseforge_control.jobs.arguments import add_arguments
+from leaseforge_control.jobs.leases import LeaseFilter, describe_leases
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.live.snapshot_cache import CACHE_S
@@ -50,7 +51,8 @@ async def _load(
         running = await cache.get("running jobs", lambda: store.run(plan), ttl_s=CACHE_S)
     matches = chosen.apply(running, snapshot.workers)
     offset = offset if 0 <= offset < len(matches) else 0
-    leases = await store.run(read_leases(matches[offset : offset + views.PAGE_SIZE], snapshot))
+    jobs = await store.run(read_running_jobs(matches[offset : offset + views.PAGE_SIZE]))
+    leases = await store.run(describe_leases(await store.run(add_arguments(jobs)), snapshot))
     stuck = await store.run(select_stuck(snapshot.queues, matches, snapshot.now))
     return views.LeaseList(chosen, running, leases, offset, len(matches), stuck)
 

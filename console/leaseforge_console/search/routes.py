@@ -1,6 +1,6 @@
 """The global search: a page, and the options of the command palette (Ctrl K)."""
 
-import re
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -11,22 +11,25 @@ from leaseforge.features.search.counts import count_jobs
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, QueueNotFound
 from leaseforge.model.jobs import ENDED, Job, JobState
-from leaseforge.model.query import JobQuery, parse_query
+from leaseforge.model.query import JobQuery
 from leaseforge.model.validation import is_job_id
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import plural
+from leaseforge_console.jobs.argument_search import offer_search
+from leaseforge_console.jobs.query_times import resolve_typed_query
+from leaseforge_console.jobs.short_ids import SHORT_ID
 from leaseforge_console.jobs.views import jobs_path
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.search.views import Result, rank
+from leaseforge_control.jobs.arguments import add_arguments
 from leaseforge_control.reads.reader import Reader
 
 _MAX_TEXT = 200
 _MAX_MATCHES = 5
-_ID_PREFIX = re.compile(r"[0-9a-f]{6}[0-9a-f-]{0,29}")
 _UNFINISHED = tuple(state for state in JobState if state not in (*ENDED, JobState.DELETED))
 
 
@@ -49,18 +52,21 @@ async def list_options(ctx: Ctx, q: FromQuery[str] = "") -> Response[str]:
 
 async def _search(ctx: RequestContext, text: str) -> list[Result]:
     jobs: list[Result] = []
+    otherwise: list[Result] = []
     if text and ctx.identity.can(Permission.JOBS_READ):
         # Half-typed text is often invalid.
         with suppress(BadInput, QueueNotFound, QueueNotPermitted):
-            jobs += await _find_jobs(ctx, text) or await _find_by_id_prefix(ctx.reader, text.lower())
+            query = await ctx.store.run(resolve_typed_query(text))
+            jobs += await _find_jobs(ctx, query, text) or await _find_by_id_prefix(ctx.reader, text.lower())
             jobs += await _find_types(ctx, text.lower())
-    return rank(text, ctx.identity, await ctx.layout_snapshot(), jobs)
+            if path := offer_search(ctx.identity, query):
+                otherwise.append(Result(f"Search in arguments for {text}", "Jobs", path, "search"))
+    return rank(text, ctx.identity, await ctx.layout_snapshot(), jobs) or otherwise
 
 
-async def _find_jobs(ctx: RequestContext, text: str) -> list[Result]:
-    query = parse_query(text)
+async def _find_jobs(ctx: RequestContext, query: JobQuery, text: str) -> list[Result]:
     page = await ctx.reader.find_jobs(query, limit=_MAX_MATCHES)
-    results = [_job_result(job) for job in page.items]
+    results = await _job_results(ctx.reader, page.items)
     if len(results) > 1 or page.next:
         count = "All jobs" if page.total is None else plural(page.total, "job")
         results.insert(0, Result(f"{count} matching {text}", "Jobs", jobs_path(query), "search"))
@@ -70,12 +76,12 @@ async def _find_jobs(ctx: RequestContext, text: str) -> list[Result]:
 async def _find_by_id_prefix(reader: Reader, prefix: str) -> list[Result]:
     """Prefixes have no index, so this checks one page of unfinished jobs and one of ended jobs."""
     if is_job_id(prefix):  # the search above covers only the queues of a limited user
-        return [_job_result(job) for job in (await reader.find_jobs(JobQuery().narrow(id=prefix))).items]
-    if not _ID_PREFIX.fullmatch(prefix):
+        return await _job_results(reader, (await reader.find_jobs(JobQuery().narrow(id=prefix))).items)
+    if not (short := SHORT_ID.fullmatch(prefix)):
         return []
     queries = [JobQuery().narrow(state=states) for states in (_UNFINISHED, ENDED)]
     pages = [await reader.find_jobs(query, limit=limits.MAX_PAGE) for query in queries]
-    return [_job_result(job) for page in pages for job in page.items if job.id.startswith(prefix)]
+    return await _job_results(reader, [job for page in pages for job in page.items if job.id.startswith(short[1])])
 
 
 async def _find_types(ctx: RequestContext, prefix: str) -> list[Result]:
@@ -84,8 +90,10 @@ async def _find_types(ctx: RequestContext, prefix: str) -> list[Result]:
     return [Result(name, "Job type", jobs_path(JobQuery().narrow(type=name)), "jobs") for name in names]
 
 
-def _job_result(job: Job) -> Result:
-    return Result(job.type, "Job", f"/jobs/{job.id}", "jobs", job=job)
+async def _job_results(reader: Reader, jobs: Sequence[Job]) -> list[Result]:
+    return [
+        Result(job.type, "Job", f"/jobs/{job.id}", "jobs", job=job) for job in await reader.run(add_arguments(jobs))
+    ]
 
 
 routes = [show_search, list_options]

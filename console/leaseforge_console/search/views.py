@@ -8,10 +8,11 @@ from urllib.parse import quote, urlencode
 from leaseforge.features.workers.model import WorkerState
 from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import Job, JobState
-from leaseforge.model.query import JobQuery, parse_query
+from leaseforge.model.query import JobQuery
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.queues import ALL_QUEUES
+from leaseforge_console.jobs.query_times import parse_typed_query
 from leaseforge_console.layout import SIDEBAR
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -116,7 +117,7 @@ def _retry_command(text: str) -> Iterator[Result]:
     verb, _, rest = text.partition(" ")
     if verb.lower() == "retry":
         with suppress(BadInput):
-            query = parse_query(rest) if ":" in rest else JobQuery().narrow(error=rest)
+            query = parse_typed_query(rest) if ":" in rest else JobQuery().narrow(error=rest)
             yield _retry(f"with {query}", str(query.narrow(state=JobState.DEAD)))
 
 

@@ -7,7 +7,7 @@ from typing import Any
 from litestar import Response, get, post
 
 from leaseforge.core.queries.jobs import find_jobs_by_id
-from leaseforge.features.waits.queries import MAX_LISTED, WaitingJob, read_waits
+from leaseforge.features.waits.queries import MAX_LISTED, WaitingJob
 from leaseforge.model.errors import BadInput, FieldProblem, InvalidTransition, JobNotFound
 from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.steps import SignalConflict, SignalTooLate, StepKind, StepNotFound, TooManySignals
@@ -25,7 +25,7 @@ from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.steps.signals import read_signal
-from leaseforge_console.waits.views import KINDS
+from leaseforge_console.waits.views import KINDS, read_listed_waits
 from leaseforge_control.actions import catalog, jobs, steps
 from leaseforge_control.actions.context import ActionContext
 
@@ -137,7 +137,7 @@ def _find_waits(job_ids: Sequence[str]) -> Plan[list[WaitingJob]]:
     found = []
     for job_id in filter(is_job_id, dict.fromkeys(job_ids)):
         found += yield from find_jobs_by_id(job_id, None, content=False, with_deleted=False)
-    return (yield from read_waits((job.queue, job.id) for job in found))
+    return (yield from read_listed_waits((job.queue, job.id) for job in found))
 
 
 async def _render_dialog(

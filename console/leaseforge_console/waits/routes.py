@@ -7,7 +7,6 @@ from litestar import Response, get
 from litestar.params import FromQuery, QueryParameter
 
 from leaseforge.features.search.spelling import resolve_query
-from leaseforge.features.waits.queries import read_waits
 from leaseforge.model.errors import BadInput, QueueNotFound
 from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.model.steps import StepKind
@@ -16,12 +15,23 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.context import Ctx, RequestContext
+from leaseforge_console.jobs.argument_search import offer_search
+from leaseforge_console.jobs.query_times import field_text, resolve_typed_query
 from leaseforge_console.jobs.routes import describe_search_error
+from leaseforge_console.jobs.short_ids import expand_short_id
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.waits import answer_routes
-from leaseforge_console.waits.views import KINDS, PAGE_SIZE, WaitFilter, WaitsData, build_page, find_group
+from leaseforge_console.waits.views import (
+    KINDS,
+    PAGE_SIZE,
+    WaitFilter,
+    WaitsData,
+    build_page,
+    find_group,
+    read_listed_waits,
+)
 from leaseforge_control.background.wait_counter import WaitCounter
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
@@ -34,7 +44,7 @@ async def _load(store: Store, snapshot: Snapshot, counter: WaitCounter, filter: 
     group = find_group(counts, filter)
     if group is None:
         return WaitsData(counts)
-    jobs = await store.run(read_waits((group.queue, job_id) for job_id in group.job_ids))
+    jobs = await store.run(read_listed_waits((group.queue, job_id) for job_id in group.job_ids))
     # Since the count, a job may have gone on to its next wait.
     return WaitsData(
         counts, [each for each in jobs if each.step.kind is group.kind and group.step in ("", each.step.name)]
@@ -44,37 +54,49 @@ async def _load(store: Store, snapshot: Snapshot, counter: WaitCounter, filter: 
 @get("/waits", **permission(Permission.JOBS_READ))
 async def show_waits(
     ctx: Ctx,
+    *,
     queue: FromQuery[str] = "",
     kind: FromQuery[str] = "",
     job_type: Annotated[str, QueryParameter(name="type")] = "",
     step: FromQuery[str] = "",
     q: FromQuery[str] = "",
+    add: FromQuery[str] = "",
     offset: FromQuery[int] = 0,
 ) -> Response[Any]:
-    """Lists the groups of waits, the jobs of one group, or the waiting jobs that match `q`."""
-    filter = WaitFilter(queue, kind if kind in KINDS else "", job_type, step, q.strip())
+    """Lists the groups of waits, the jobs of one group, or the waiting jobs that match `q`.
+
+    The search field sends its text as `add`.
+    """
+    filter = WaitFilter(queue, kind if kind in KINDS else "", job_type, step, add.strip() or field_text(q.strip()))
     if filter.q:
-        return await _search(ctx, filter)
+        return await _search(ctx, filter, is_typed=bool(add))
     query = filter.narrow(JobQuery())
     topic = Topic(_load, (ctx.live.waits, filter))
     page = LivePage(topic, INFO, lambda _, data: build_page(data, filter, query, ctx.identity, offset))
     return await ctx.render_live("waits/index.html", page)
 
 
-async def _search(ctx: RequestContext, filter: WaitFilter) -> Response[str]:
+async def _search(ctx: RequestContext, filter: WaitFilter, *, is_typed: bool) -> Response[Any]:
     snapshot = await ctx.snapshot()
     data = WaitsData(await ctx.live.waits.read(snapshot, filter.queue))
     query, status, text = JobQuery(), 200, ""
     try:
+        if is_typed:
+            typed = await ctx.store.run(resolve_typed_query(filter.q))
+            return ctx.redirect(HOME + replace(filter, q=str(typed)).path)
         query = filter.narrow(await ctx.store.run(resolve_query(parse_query(filter.q))))
         found = await ctx.reader.find_jobs(query, limit=PAGE_SIZE)
-        jobs = await ctx.reader.run(read_waits((job.queue, job.id) for job in found.items))
+        if not found.items and (by_id := await expand_short_id(ctx.reader, query)):
+            found = await ctx.reader.find_jobs(by_id, limit=PAGE_SIZE)
+        jobs = await ctx.reader.run(read_listed_waits((job.queue, job.id) for job in found.items))
         data = replace(data, jobs=jobs, has_more=found.next is not None)
     except (BadInput, QueueNotFound) as error:
         status, text = describe_search_error(error)
     except QueueNotPermitted as error:
         status, text = 403, await ctx.explain_refusal(error)
-    page = replace(build_page(data, filter, query, ctx.identity, 0), error=text)
+    page = replace(
+        build_page(data, filter, query, ctx.identity, 0), error=text, argument_path=offer_search(ctx.identity, query)
+    )
     return await ctx.render("waits/index.html", page, INFO, snapshot, status=status)
 
 

@@ -5,13 +5,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from urllib.parse import urlencode
 
-from leaseforge.features.waits.queries import WaitGroup, WaitingJob
+from leaseforge.features.waits.queries import WaitGroup, WaitingJob, read_waits
 from leaseforge.model.query import JobQuery
 from leaseforge.model.steps import StepKind
+from leaseforge.store.call import Plan
 from leaseforge_auth.access.identity import Identity
 from leaseforge_console.jobs.views import jobs_path
 from leaseforge_console.tables import Pager, offset_pager
 from leaseforge_control.background.wait_counter import WaitCounts
+from leaseforge_control.jobs.arguments import add_arguments
 
 PAGE_SIZE = 50
 KINDS = {
@@ -73,11 +75,20 @@ class WaitsPage:
     group: WaitGroup | None
     search_path: str
     error: str = ""
+    argument_path: str | None = None
+    """The search in arguments that the page offers."""
 
     @property
     def kinds(self) -> dict[StepKind, str]:
         """The label of each kind."""
         return KINDS
+
+
+def read_listed_waits(jobs: Iterable[tuple[str, str]]) -> Plan[list[WaitingJob]]:
+    """Reads waits by queue and job id, with the arguments that their rows show."""
+    waits = yield from read_waits(jobs)
+    with_arguments = yield from add_arguments([wait.job for wait in waits])
+    return [replace(wait, job=job) for wait, job in zip(waits, with_arguments, strict=True)]
 
 
 def count_by_kind(groups: Iterable[WaitGroup]) -> Counter[str]:

@@ -16,6 +16,7 @@ from leaseforge.store.call import Call, Plan
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import check_readable, may_read_payload
 from leaseforge_auth.access.permissions import Permission
+from leaseforge_control.reads.argument_search import ArgumentPage, search_arguments
 from leaseforge_control.reads.queries import limit_search
 from leaseforge_control.reads.visibility import limit
 
@@ -68,6 +69,10 @@ class Reader:
     async def find_jobs(self, query: JobQuery, **page: Any) -> JobPage:
         """Returns a page of matching jobs. A search by field covers the caller's queues. Raises QueueNotPermitted."""
         return await self.run(find_jobs(await limit_search(self.store, self.identity, query), **page))
+
+    async def search_arguments(self, query: JobQuery, text: str, *, cursor: str | None, limit: int) -> ArgumentPage:
+        """Returns a page of the query's jobs whose arguments have this text. Raises NotPermitted."""
+        return await search_arguments(self.store, self.identity, query, text, cursor=cursor, limit=limit)
 
     async def count_jobs(self, query: JobQuery) -> JobCounts:
         """Counts the jobs that `find_jobs` finds."""

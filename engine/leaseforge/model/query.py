@@ -1,7 +1,7 @@
 """The search language: `order:4711 state:failed -type:send_mail`. See docs/operations/search.md."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -226,11 +226,14 @@ def _require(query: JobQuery, name: str, values: list[str]) -> JobQuery:
     return JobQuery((*query.terms, Term(name, values[0], "+")))
 
 
-def parse_query(text: str) -> JobQuery:
-    """Reads a query. An empty text matches all jobs that are not deleted. Raises BadInput for the field `q`."""
+def parse_query(text: str, *, convert: Callable[[Term], Term] | None = None) -> JobQuery:
+    """Reads a query. An empty text matches all jobs that are not deleted. Raises BadInput for the field `q`.
+
+    `convert` can rewrite each term before it is checked.
+    """
     if len(text) > MAX_QUERY_LENGTH:
         raise BadInput([FieldProblem("q", f"must be at most {MAX_QUERY_LENGTH:,} characters")])
-    return JobQuery(tuple(_read_terms(trim(text), is_stored=False)))
+    return JobQuery(tuple(_read_terms(trim(text), is_stored=False, convert=convert)))
 
 
 def parse_stored_query(text: str) -> JobQuery:
@@ -258,7 +261,7 @@ def filter_term(term: Term) -> Term | None:
     return None if _term_problem(corrected) else corrected
 
 
-def _read_terms(text: str, *, is_stored: bool) -> Iterator[Term]:
+def _read_terms(text: str, *, is_stored: bool, convert: Callable[[Term], Term] | None = None) -> Iterator[Term]:
     start = 0
     while start < len(text):
         term, end = (None if is_stored else _read_pasted_term(text, start)) or _read_term(text, start)
@@ -267,6 +270,7 @@ def _read_terms(text: str, *, is_stored: bool) -> Iterator[Term]:
             advice = f'{_OPERATORS[word]}. To find the word, write "{term.value}"'
             raise BadInput([FieldProblem("q", f"{word} is not supported: {advice}")])
         term, start = Term(term.name, _canonical(term.name, term.value), term.sign), end
+        term = convert(term) if convert else term
         if term.name in ("state", "was") and term.value == "delayed" and term.sign != "+":
             yield from (Term(term.name, state, term.sign) for state in _DELAYED)
             continue

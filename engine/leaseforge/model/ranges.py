@@ -1,18 +1,20 @@
 """Reads the values of `priority:`, `created:` and `finished:` as ranges of whole numbers. Times are Unix ms."""
 
 import re
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta, tzinfo
 
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.times import parse_duration, parse_iso_time, parse_local_time
 
-RANGE_NAMES = frozenset({"priority", "created", "finished"})
+TIME_NAMES = frozenset({"created", "finished"})
+RANGE_NAMES = TIME_NAMES | {"priority"}
 UNBOUNDED = 2**53
 """The open end of a range. Lua's numbers are exact up to here."""
 
 _DAY_MS = 86_400_000
 _MILLISECOND = timedelta(milliseconds=1)
+_TIME_OF_DAY = re.compile(r"\d\d?:\d\d(:\d\d)?")
 
 
 def parse_range(name: str, text: str, *, now_ms: int) -> tuple[int, int]:
@@ -49,6 +51,48 @@ def format_time(name: str, time: datetime | int) -> str:
     return text.removesuffix("+00:00").removesuffix(".000") + "Z"
 
 
+def add_offsets(text: str, now: datetime) -> str:
+    """Rewrites a value that was typed in the zone of `now`, so that it means the same for everyone.
+
+    Each time gets the offset of its date, and a date becomes a range. A time of day is today, or on the day on which
+    its range starts. Durations, times with an offset and invalid text stay as they are.
+    """
+    zone = now.tzinfo or UTC
+    try:
+        if operator := re.match("[<>]=?", text):
+            first, last, _ = _local_bounds(text[operator.end() :], zone, now.date())
+            return operator[0] + (first if operator[0] in (">=", "<") else last)
+        start, dots, end = text.partition("..")
+        first, last, day = _local_bounds(start, zone, now.date())
+        if dots:
+            last = _local_bounds(end, zone, day)[1]
+    except (BadInput, OverflowError):
+        return text
+    return f"{first}..{last}" if dots or first != last else first
+
+
+def _local_bounds(text: str, zone: tzinfo, day: date) -> tuple[str, str, date]:
+    """Returns the first and the last time that the text covers, and its date."""
+    if _read_age_ms(text) is not None or _read_exact_time(text):
+        return text, text, day
+    if _TIME_OF_DAY.fullmatch(text):
+        text = f"{day} {text}"
+    first = last = parse_local_time(text, zone)
+    day = first.astimezone(zone).date()
+    if _is_date(text):
+        last = parse_local_time(str(day + timedelta(days=1)), zone) - _MILLISECOND
+    return _format_local(first.astimezone(zone)), _format_local(last.astimezone(zone)), day
+
+
+def _format_local(time: datetime) -> str:
+    precision = "milliseconds" if time.microsecond else "seconds" if time.second else "minutes"
+    return re.sub(r"\+00:00$", "Z", time.isoformat(timespec=precision))
+
+
+def _is_date(text: str) -> bool:
+    return len(text.strip()) <= len("2026-03-01")
+
+
 def _read_priority(text: str) -> tuple[int, int]:
     if not re.fullmatch(r"-?[0-9]{1,15}", text):
         raise ValueError("must be a whole number or a range, such as 5, >=5 or 1..9")
@@ -65,7 +109,7 @@ def _read_time(text: str, now_ms: int) -> tuple[int, int]:
         examples = "2h (the last 2 hours), <-7d (over 7 days ago), 2026-03-01 or >=2026-03-01T12:00Z"
         raise ValueError(f"must be a time, such as {examples}") from None
     ms = (time - limits.EARLIEST) // _MILLISECOND
-    return ms, ms + _DAY_MS - 1 if len(text.strip()) <= len("2026-03-01") else ms
+    return ms, ms + _DAY_MS - 1 if _is_date(text) else ms
 
 
 def _read_exact_time(text: str) -> datetime | None:

@@ -159,3 +159,13 @@ def test_family_prints_a_follow_up_below_its_parent(run: Run, api_store: SyncSto
     rows = run("jobs", "family", job.id).out.splitlines()[1:]
 
     assert [" ".join(row.split()[1:]) for row in rows] == ["charge payments removed", "> mail cli.family ready"]
+
+
+def test_jobs_are_listed_by_their_arguments(run, api_store):
+    payloads = ({"customer": 7003}, {"customer": 7004, "password": "7003"}, "7003" * 20_000)
+    wanted, *_ = api_store.run(enqueue_jobs([new_job("notify", each, queue="cli.arguments") for each in payloads]))
+
+    listed = run("jobs", "list", "queue:cli.arguments", "--arguments", "7003")
+
+    assert [line.split()[0] for line in listed.out.splitlines()] == ["id", wanted.id]
+    assert listed.err == "searched the arguments of 3 jobs; skipped 1 with a payload over 64 KiB\n"

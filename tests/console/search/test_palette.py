@@ -78,23 +78,23 @@ def test_worker_ids_are_quoted() -> None:
     assert hit.path == "/workers/we%2Fird"
 
 
-async def test_the_page_opens_exact_matches_and_lists_others(operator: Visitor, store: Store) -> None:
+async def test_the_page_opens_exact_matches_and_lists_others(operator: Visitor, viewer: Visitor, store: Store) -> None:
     job = await store.run(enqueue_job(new_job("echo", queue="mail", tags=["vip"])))
 
     for text, path in ((job.id.upper(), f"jobs/{job.id}"), ("mail", "queues/mail")):
         assert (await operator.get(f"/console/search?q=%20{text}")).headers["location"] == f"/console/{path}"
     assert f"echo vip · {job.id[:8]}… Waiting" in await operator.text("/console/search?q=vip")
-    assert "Nothing matches “<b>&”" in await operator.text("/console/search?q=%3Cb%3E%26")
+    assert "Nothing matches “<b>&”" in await viewer.text("/console/search?q=%3Cb%3E%26")
 
 
-async def test_options_are_a_fragment(operator: Visitor, store: Store) -> None:
+async def test_options_are_a_fragment(operator: Visitor, viewer: Visitor, store: Store) -> None:
     await store.run(enqueue_job(new_job("echo", queue="mail")))
 
     answer = await operator.get("/console/search/options?q=mail", htmx=True)
 
     assert answer.text.strip().startswith("<a")
     assert 'href="/console/queues/mail"' in answer.text
-    assert (await operator.get("/console/search/options?q=" + "x" * 5000, htmx=True)).text.strip() == ""
+    assert (await viewer.get("/console/search/options?q=" + "x" * 5000, htmx=True)).text.strip() == ""
 
 
 async def test_an_id_prefix_finds_recent_jobs(visit: Callable[[Role], Any], store: Store) -> None:

@@ -57,7 +57,7 @@ async def test_each_type_and_step_has_a_row_that_leads_to_its_jobs(viewer, queue
     page, group = await viewer.text("/console/waits"), await open_group(viewer, "ship")
 
     assert "All 5 Approval 0 Signal 2 Child jobs 0 Sleep 3" in page
-    assert re.search("ship courier <b> Signal line 2 .* trial nap Sleep line 3 .* Counted now", page)
+    assert re.search("ship courier <b> Signal line 2 .* trial nap Sleep line 3 ", page)
     assert sorted(re.findall(r'<tr id="job-([^"]+)"', group)) == sorted(couriers)
     assert (
         f"order o-{couriers[0][:8]}" in group,
@@ -83,7 +83,7 @@ async def test_a_large_queue_is_counted_in_the_background_and_lists_its_oldest_j
     await eventually(is_counted)
     assert "crawl Other steps Sleep line 2" in await viewer.text("/console/waits")
     group = await open_group(viewer, "ship")
-    assert "The oldest 2 of 7 jobs, counted" in words(group)
+    assert "The oldest 2 of 7 jobs" in words(group)
     [link] = re.findall(r'href="([^"]+)"\s*>Show all in Jobs', group)
     assert "7 jobs" in await viewer.text(html.unescape(link))
 

@@ -45,6 +45,16 @@ class JobPage:
     as_of_ms: int
 
 
+@dataclass(frozen=True, slots=True)
+class Scan:
+    """The entries that match, in the order of the list. `searched` and `next` are as in a JobPage."""
+
+    matches: Sequence[Match]
+    searched: int
+    next: str | None
+    selection: Selection
+
+
 def find_jobs(query: JobQuery, *, cursor: str | None = None, limit: int = 50) -> Plan[JobPage]:
     """Returns the page of matching jobs that starts at `cursor`. Raises BadInput and QueueNotFound.
 
@@ -53,8 +63,18 @@ def find_jobs(query: JobQuery, *, cursor: str | None = None, limit: int = 50) ->
     twice or not at all, all others exactly once.
     """
     check_page(0, limit)
-    source, first_section, after = (None, 0, None) if cursor is None else _parse_cursor(cursor)
     query = yield from resolve_query(query)
+    scan = yield from scan_jobs(query, cursor=cursor, limit=limit)
+    selection = scan.selection
+    jobs = yield from read_matches(scan.matches, selection.matcher)
+    is_only_page = cursor is None and scan.next is None
+    total = len(jobs) if is_only_page else _known_total(query, selection)
+    return JobPage(jobs, total, scan.searched, selection.size, scan.next, selection.as_of_ms)
+
+
+def scan_jobs(query: JobQuery, *, cursor: str | None, limit: int) -> Plan[Scan]:
+    """Like `find_jobs` for a resolved query, but does not read the jobs. So `limit` can be larger than a page."""
+    source, first_section, after = (None, 0, None) if cursor is None else _parse_cursor(cursor)
     selection = yield from choose_sets(query, source=source)
     if source not in (None, selection.source):
         raise _bad_cursor()
@@ -63,7 +83,7 @@ def find_jobs(query: JobQuery, *, cursor: str | None = None, limit: int = 50) ->
     matches: list[Match] = []
     searched, next_cursor = 0, None
     for section in range(first_section, _LAST_SECTION + 1):
-        sets = [job_set for job_set in selection.sets if _SECTIONS.get(job_set.name, _LAST_SECTION) == section]
+        sets = [job_set for job_set in selection.sets if _section(job_set) == section]
         if not sets:
             continue
         if len(matches) == limit or searched >= limits.MAX_SEARCHED:
@@ -80,13 +100,22 @@ def find_jobs(query: JobQuery, *, cursor: str | None = None, limit: int = 50) ->
         matches += found
         searched += checked
         if stop is not None:
-            next_cursor = f"{selection.source}:{section}:{stop.score!r}:{stop.member.hex()}"
+            next_cursor = _format_cursor(selection, section, stop)
             break
+    return Scan(matches, searched, next_cursor, selection)
 
-    jobs = yield from _read_jobs(matches, selection.matcher)
-    is_only_page = cursor is None and next_cursor is None
-    total = len(jobs) if is_only_page else _known_total(query, selection)
-    return JobPage(jobs, total, searched, selection.size, next_cursor, selection.as_of_ms)
+
+def cursor_after(selection: Selection, match: Match) -> str:
+    """The cursor that continues a scan after one of its matches."""
+    return _format_cursor(selection, _section(match.job_set), match.position)
+
+
+def _format_cursor(selection: Selection, section: int, position: Position) -> str:
+    return f"{selection.source}:{section}:{position.score!r}:{position.member.hex()}"
+
+
+def _section(job_set: JobSet) -> int:
+    return _SECTIONS.get(job_set.name, _LAST_SECTION)
 
 
 def _is_rare(sets: Sequence[JobSet]) -> bool:
@@ -113,7 +142,7 @@ def _scan(
 def _merge(scanners: Sequence[SetScanner], limit: int, budget: int) -> Plan[tuple[list[Match], Position | None]]:
     """Returns the first `limit` matches of all sets, and the position to continue after, or None at the end."""
     size = sum(scanner.job_set.size for scanner in scanners)
-    counts = {scanner: 2 + limit * scanner.job_set.size // size for scanner in scanners}
+    counts = {scanner: min(2 + limit * scanner.job_set.size // size, limits.CHUNK) for scanner in scanners}
     while True:
         replies = yield from Pipeline([scanner.next_call(count) for scanner, count in counts.items()])
         for scanner, reply in zip(counts, replies, strict=True):
@@ -137,7 +166,8 @@ def _merge(scanners: Sequence[SetScanner], limit: int, budget: int) -> Plan[tupl
         counts = {scanner: min(3 * scanner.searched, limits.CHUNK, 1 + left // len(behind)) for scanner in behind}
 
 
-def _read_jobs(matches: Sequence[Match], matcher: bytes) -> Plan[tuple[Job, ...]]:
+def read_matches(matches: Sequence[Match], matcher: bytes) -> Plan[tuple[Job, ...]]:
+    """Reads the jobs of a scan that still match, without payloads."""
     members: dict[JobSet, list[bytes]] = {}
     for match in matches:
         members.setdefault(match.job_set, []).append(match.member)

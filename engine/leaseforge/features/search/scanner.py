@@ -11,6 +11,7 @@ from leaseforge.store.call import Call, script_call
 
 _ASCENDING = frozenset({JobState.RUNNING, JobState.READY, JobState.SCHEDULED, JobState.RETRYING})
 _INVERTED = bytes(reversed(range(256)))
+_SEQUENCE_BYTES = 16
 _MAX_MEMBER_BYTES = 56
 """A sequence and an id have 52 bytes. Longer members are damaged, and are cut to keep cursors short."""
 
@@ -32,6 +33,12 @@ class Match:
     member: bytes
     state: bytes
     type: bytes
+
+    @property
+    def job_id(self) -> str:
+        """The id of its job, as `member_id` in lib/job_search.lua reads it."""
+        has_sequence = self.job_set.name == JobState.READY and len(self.member) > _SEQUENCE_BYTES
+        return self.member[_SEQUENCE_BYTES if has_sequence else 0 :].decode(errors="replace")
 
 
 class SetScanner:

@@ -1,0 +1,102 @@
+"""The arguments of jobs as lists show and search them. A payload is masked as a whole before it is cut or matched."""
+
+import re
+import unicodedata
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import lru_cache
+from typing import Any
+
+import msgspec
+
+from leaseforge.features.search.payloads import Payload, read_payloads
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import Job
+from leaseforge.model.typed_text import QUOTES, trim
+from leaseforge.store.call import Plan
+from leaseforge.tasks.arguments import META_FIELD
+from leaseforge_control.masking import is_json, masked_json, masked_text
+
+MAX_LISTED_BYTES = 4 * 1024
+MAX_TEXT = 256
+"""Characters of a search."""
+_SHOWN_CHARACTERS = 100
+_BEFORE_MATCH = 30
+_DOUBLE_QUOTES = '"\u201c\u201d\u201e'
+_WORD = re.compile(rf"[{_DOUBLE_QUOTES}]([^{_DOUBLE_QUOTES}]*)[{_DOUBLE_QUOTES}]|([^\s{_DOUBLE_QUOTES}]+)")
+_PUNCTUATION = "{}[]," + "".join([*QUOTES, *QUOTES.values()])
+
+
+def add_arguments(jobs: Sequence[Job]) -> Plan[list[Job]]:
+    """Gives the jobs of a list their payloads, if these are small JSON and the job has no search fields."""
+    wanted = [(job.queue, job.id) for job in jobs if not job.search and is_json(job.content_type)]
+    payloads = yield from read_payloads(wanted, max_bytes=MAX_LISTED_BYTES)
+    return [
+        replace(job, payload=payload.content) if (payload := payloads.get((job.queue, job.id))) else job for job in jobs
+    ]
+
+
+def describe_arguments(job: Job) -> str:
+    """Returns the start of the masked arguments, as in `customer 7003 · lang de`. Empty without small JSON."""
+    if not job.payload or len(job.payload) > MAX_LISTED_BYTES or not is_json(job.content_type):
+        return ""
+    return _describe(job.payload)
+
+
+# A live page shows the same jobs every two seconds.
+@lru_cache(maxsize=512)
+def _describe(content: bytes) -> str:
+    try:
+        arguments = _read_arguments(content)
+    except ValueError:
+        return ""
+    if not isinstance(arguments, dict):
+        return "" if arguments in (None, []) else _cut(_format_value(arguments))
+    return _cut(" · ".join(f"{name} {_format_value(value)}" for name, value in arguments.items()))
+
+
+def _format_value(value: Any) -> str:
+    return value if isinstance(value, str) and value else msgspec.json.encode(value).decode()
+
+
+def _cut(text: str) -> str:
+    return text if len(text) <= _SHOWN_CHARACTERS else f"{text[: _SHOWN_CHARACTERS - 1]}…"
+
+
+def _read_arguments(content: bytes) -> Any:
+    arguments = masked_json(content)
+    if isinstance(arguments, dict):
+        arguments.pop(META_FIELD, None)
+    return arguments
+
+
+def parse_words(text: str) -> list[str]:
+    """Splits a search into words and quoted phrases, as `find_words` takes them. Raises BadInput."""
+    words = [phrase or word.strip(_PUNCTUATION) for phrase, word in _WORD.findall(trim(text))]
+    if len(text) > MAX_TEXT or not any(words):
+        raise BadInput([FieldProblem("arguments", f"must be text of 1 to {MAX_TEXT} characters")])
+    return [_flatten(word.encode(errors="replace").decode()).lower() for word in words if word]
+
+
+def find_words(payload: Payload, words: Sequence[str]) -> str | None:
+    """Returns the masked text around the first word, or None unless the payload has all words."""
+    text = _searchable_text(payload.content or b"", payload.content_type)
+    lower = text.lower()
+    if not all(word in lower for word in words):
+        return None
+    start = max(lower.index(words[0]) - _BEFORE_MATCH, 0)
+    return ("…" if start else "") + _cut(text[start:])
+
+
+def _searchable_text(content: bytes, content_type: str) -> str:
+    if is_json(content_type):
+        try:
+            return _flatten(_read_arguments(content))
+        except ValueError:
+            pass
+    return _flatten(masked_text(content, content_type))
+
+
+def _flatten(value: Any) -> str:
+    """Writes JSON without quotes, so that `customer:7003` finds a number and a string."""
+    return unicodedata.normalize("NFC", msgspec.json.encode(value).decode().replace('\\"', "").replace('"', ""))

@@ -1,0 +1,136 @@
+"""Jobs without search fields: their rows, the search in their arguments, and their short ids."""
+
+import re
+from dataclasses import replace
+from html import unescape
+
+import pytest
+
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.model.steps import StepKind
+from leaseforge.model.validation import new_job
+from leaseforge_auth.access.permissions import Role
+from leaseforge_console.filters import job_summary
+from leaseforge_control.reads import argument_search
+from tests.console import sample
+from tests.console.browsing import live_regions, words
+from tests.console.jobs.test_list import listed, next_page
+from tests.control.actions.limited import limit_root
+from tests.support.live_queue import LiveQueue
+from tests.support.steps import start, suspend
+
+CALL = {"customer": 7003, "password": "hunter2", "to": "<ada>"}
+ROW = "customer 7003 · password [masked] · to <ada>"
+
+
+async def follow(visitor, page, label):
+    [path] = re.findall(rf'href="([^"]+)">{label}<', page)
+    return (await visitor.get(unescape(path))).text
+
+
+@pytest.mark.parametrize(
+    ("payload", "summary"),
+    [
+        (b'{"order": 7, "$leaseforge": {"args": 1}}', "order 7"),
+        (b'{"to": "", "ids": [1, 2], "n": 0.10000000000000000001}', 'to "" · ids [1,2] · n 0.10000000000000000001'),
+        (b'[{"token": "abc"}]', '[{"token":"[masked]"}]'),
+        (b'"plain"', "plain"),
+        (b'{"secret": "%b"}' % (b"s" * 500), "secret [masked]"),
+        (b'{"text": "%b"}' % (b"x" * 500), f"text {'x' * 94}…"),
+        (b'{"text": "%b"}' % (b"x" * 4096), "8f3b0c52…"),
+        (b'{"password": "hunter2"', "8f3b0c52…"),
+        (b'"\xff"', "8f3b0c52…"),
+        (b'{"$leaseforge": {}}', "8f3b0c52…"),
+        (b"null", "8f3b0c52…"),
+    ],
+    ids=lambda value: str(value)[:20],
+)
+def test_a_row_shows_the_masked_start_of_small_json_or_else_the_id(payload, summary):
+    assert job_summary(sample.job(payload=payload)) == summary
+
+
+def test_search_fields_come_before_arguments_and_other_content_is_not_shown():
+    assert job_summary(sample.job(search=("order:9",))) == "order 9"
+    assert job_summary(sample.job(content_type="text/plain", tags=("vip",))) == "vip · 8f3b0c52…"
+
+
+@pytest.mark.parametrize("path", ["jobs", "jobs?q=type:notify", "delayed", "leases", "waits?q=type:notify"])
+async def test_lists_show_arguments_only_to_those_who_may_read_them(operator, viewer, admin, redis_url, path):
+    with LiveQueue(redis_url) as queue:
+        suspend(queue, start(queue, type="notify", payload=CALL), StepKind.SLEEP)
+        start(queue, type="notify", payload=CALL)
+        limit_root(redis_url, ["other"], username=Role.ADMIN)
+
+        allowed, *others = [await user.get(f"/console/{path}") for user in (operator, viewer, admin)]
+
+    assert ROW in words(allowed.text)
+    assert "hunter2" not in allowed.text
+    assert [(page.status_code, "customer 7003" in page.text) for page in others] == [(200, False)] * 2
+
+
+@pytest.mark.parametrize("q", ["7003", "customer:7003", "queue:default 7003"])
+async def test_a_search_without_a_match_offers_the_arguments(operator, store, q):
+    wanted, _ = await store.run(enqueue_jobs([new_job("notify", CALL), new_job("notify", {"customer": 7004})]))
+
+    page = await follow(operator, (await operator.get(f"/console/jobs?q={q}")).text, "Search in arguments")
+
+    assert listed(page) == [wanted.id]
+    assert "1 found. Searched the arguments of all 2 jobs." in words(page)
+    assert "data-select-row" in page
+    assert not re.search("data-select-all|Export…|Save this view|hunter2", page)
+
+
+async def test_a_search_with_matches_offers_the_arguments_too(operator, store):
+    declared = replace(new_job("charge", CALL), search=("customer:7003",))
+    jobs = await store.run(enqueue_jobs([declared, new_job("notify", CALL)]))
+
+    first = (await operator.get("/console/jobs?q=customer:7003")).text
+
+    assert listed(first) == [jobs[0].id]
+    assert listed(await follow(operator, first, "Search in arguments")) == [job.id for job in jobs]
+
+
+@pytest.mark.parametrize("path", ["jobs?q=", "delayed?q=", "waits?q=", "search?q=", "jobs/suggestions?add="])
+async def test_every_search_offers_the_arguments_to_those_who_may_read_them(operator, viewer, path):
+    assert "Search in arguments" in await operator.text(f"/console/{path}7003")
+    assert "Search in arguments" not in await viewer.text(f"/console/{path}7003")
+
+
+async def test_a_viewer_cannot_search_arguments(viewer):
+    assert (await viewer.get("/console/jobs?arguments=7003")).status_code == 403
+
+
+async def test_a_long_search_says_how_far_it_got_and_continues(operator, store, monkeypatch):
+    monkeypatch.setattr(argument_search, "MAX_BYTES", 5)
+    far = {"text": "x" * 5000, "customer": 7003}
+    jobs = await store.run(enqueue_jobs([new_job("notify", each) for each in ("x" * 70_000, "other", far)]))
+
+    first = (await operator.get("/console/jobs?arguments=7003")).text
+    second = await next_page(operator, first)
+
+    assert "of 2 of 3 jobs. Skipped 1 with more than 64 KiB. Continue search" in live_regions(first)["jobs"]
+    assert "1 more found. Searched the arguments of all 3 jobs. Skipped 1" in live_regions(second)["jobs"]
+    assert listed(second) == [jobs[2].id]
+    assert "xxx,customer:7003" in words(second)
+
+
+async def test_tabs_and_new_filters_keep_the_search_in_arguments(operator):
+    page = (await operator.get("/console/jobs?arguments=7003")).text
+    added = await operator.get("/console/jobs?arguments=7003&add=type:a")
+
+    assert "arguments: 7003" in words(await follow(operator, page, "Failed"))
+    assert added.headers["location"] == "/console/jobs?q=type%3Aa&arguments=7003"
+
+
+@pytest.mark.parametrize("page", ["jobs", "delayed", "waits"])
+@pytest.mark.parametrize("ending", ["", "…", "..."])
+async def test_a_job_is_found_by_its_short_id(viewer, store, redis_url, page, ending):
+    with LiveQueue(redis_url) as queue:
+        jobs = [start(queue), start(queue)]
+        for job in jobs:
+            suspend(queue, job, StepKind.SIGNAL)
+        await store.run(enqueue_job(new_job("other")))
+
+        answer = await viewer.client.get(f"/console/{page}?add={jobs[1].id[:8].upper()}{ending}", follow_redirects=True)
+
+    assert listed(answer.text) == [jobs[1].id]

@@ -23,7 +23,7 @@ from leaseforge_console.job_detail.action_routes import describe_state, render_u
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases.views import find_unstopped
 from leaseforge_console.paths import HOME
-from leaseforge_console.steps.signals import read_signal
+from leaseforge_console.steps.signals import describe_field, read_signal
 from leaseforge_console.steps.views import describe_step, is_open, needs_correction
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import steps as actions
@@ -87,7 +87,7 @@ async def send_signal(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) ->
     step = (await _read_step(ctx, job_id, number))[1].step
     message = "Signal replaced. Retry the job to continue." if step.rejection else "Signal sent."
     try:
-        value = read_signal(form.lines("value"), step.value_type)
+        value = read_signal(form.lines("value"), step)
         return await _answer(ctx, job_id, actions.signal_job(ctx.action, job_id, form.text("name"), value), message)
     except BadInput as problem:
         typed = {
@@ -143,6 +143,7 @@ async def _confirm(
         note = payloads.visible(describe_step(job, step, snapshot.now).note)
         return await render_unavailable(ctx, job_id, f"The job no longer waits at this step. {note}")
     page = {"job": job, "step": step, "verb": verb, "text": "", "error": "", "reason": "", **more}
+    page["field"] = describe_field([step])
     return await ctx.render_dialog("steps/confirm.html", page, _INFO, snapshot, status=status)
 
 

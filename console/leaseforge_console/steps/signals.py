@@ -1,38 +1,99 @@
-"""Reads the value of a signal that an operator has typed."""
+"""Reads the value of a signal that an operator has typed, and checks it against the type of the wait."""
 
-import re
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Any
 
 import msgspec
+from msgspec import inspect
 
 from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.steps import MAX_VALUE_BYTES
-from leaseforge.model.typed_text import trim
+from leaseforge.model.steps import MAX_VALUE_BYTES, Step
+from leaseforge.model.typed_text import trim, unquote
+from leaseforge.model.value_shapes import read_shape
 from leaseforge_console.job_detail.json_text import find_json_error
 
-_BUILT_IN = {each.__name__: each for each in (str, int, float, bool, list, dict)}
-_TYPE = re.compile(r"(?P<name>\w+)(\[[^|]*\])?(?P<optional> \| None)?")
+_CONTAINERS = (inspect.AnyType, inspect.CollectionType, inspect.TupleType, inspect.DictType, inspect.TypedDictType)
+_EXAMPLES = {
+    "datetime": "2030-01-31T18:00:00+01:00",
+    "date": "2030-01-31",
+    "time": "18:00:00",
+    "timedelta": "PT90M",
+    "Decimal": "49.90",
+}
 
 
-def read_signal(typed: str, value_type: str) -> bytes:
-    """Returns the value as JSON. Text for a `str` needs no quotes. Raises BadInput.
+@dataclass(frozen=True, slots=True)
+class SignalField:
+    """The field for the value. It has several lines if the value can be a list or an object."""
 
-    Only built-in types are checked here, without their items. The task checks the rest.
-    """
-    text, parts = trim(typed) or "null", _TYPE.fullmatch(value_type)
-    expected = _BUILT_IN.get(parts["name"]) if parts else None
-    if expected is str and trim(typed) and (not text.startswith('"') or find_json_error(text)):
-        text = msgspec.json.encode(text.encode(errors="replace").decode()).decode()
-    if fault := find_json_error(text):
+    hint: str
+    is_json: bool
+
+
+def describe_field(steps: Iterable[Step]) -> SignalField:
+    """Says what the waits expect."""
+    shapes = {expected_type(step): step for step in steps}
+    decoders = [_decoder(shape) for shape in shapes]
+    expected = " or ".join(_describe_type(step) for shape, step in shapes.items() if shape)
+    is_json = any(_takes_containers(shape) for shape in shapes)
+    hints = [
+        f"The task expects {expected}." if expected else "",
+        "Put text in double quotes." if is_json else "Quotes are optional.",
+        "" if any(_find_problem(decode, "null") for decode in decoders) else "Leave empty for null.",
+    ]
+    return SignalField(" ".join(filter(None, hints)), is_json)
+
+
+def read_signal(typed: str, step: Step) -> bytes:
+    """Returns the value as JSON. Text, dates, decimals, UUIDs and literals need no quotes. Raises BadInput."""
+    text, decode = trim(typed).encode(errors="replace").decode(), _decoder(expected_type(step))
+    fault = find_json_error(text or "null")
+    readings = [] if fault else [text or "null"]
+    if text and not _takes_containers(expected_type(step)):
+        readings += [msgspec.json.encode(each).decode() for each in (text, unquote(text))]
+    if not readings:
         raise _bad_value(f"Enter JSON, with text in double quotes. {str(fault).removesuffix('.')}")
-    if len(value := text.encode()) > MAX_VALUE_BYTES:
+    value = next((each.encode() for each in readings if not _find_problem(decode, each)), None)
+    if value is None:
+        problem = _find_problem(decode, readings[0]) if text.startswith(("{", "[")) else ""
+        expected = f"{'The' if text else 'Enter a value. The'} task expects {_describe_type(step)}"
+        raise _bad_value(f"{expected}. {problem}" if problem else expected)
+    if len(value) > MAX_VALUE_BYTES:
         raise _bad_value(f"must be at most {MAX_VALUE_BYTES:,} bytes")
-    if parts and expected and not (parts["optional"] and text == "null"):
-        try:
-            payloads.decoder(expected)(value)
-        except (ValueError, msgspec.MsgspecError):
-            raise _bad_value(f"The task expects {value_type}") from None
     return value
+
+
+def expected_type(step: Step) -> str:
+    """The most exact description of the type that the wait has."""
+    return step.value_shape or step.value_type
+
+
+def _decoder(shape: str) -> Callable[[bytes], Any]:
+    return payloads.decoder(read_shape(shape))
+
+
+def _takes_containers(shape: str) -> bool:
+    """Then text without quotes is more likely a mistake in the JSON."""
+    info = inspect.type_info(read_shape(shape))
+    members = info.types if isinstance(info, inspect.UnionType) else (info,)
+    return any(isinstance(member, _CONTAINERS) for member in members)
+
+
+def _describe_type(step: Step) -> str:
+    example = _EXAMPLES.get(expected_type(step).partition("(")[0].removesuffix(" | None"))
+    has_name = step.value_shape and step.value_type.isidentifier()
+    name = f"{step.value_type}: {step.value_shape}" if has_name else expected_type(step)
+    return f"{name}, such as {example}" if example else name
+
+
+def _find_problem(decode: Callable[[bytes], Any], json: str) -> str:
+    try:
+        decode(json.encode())
+    except (ValueError, ArithmeticError, msgspec.MsgspecError) as error:
+        return str(error)
+    return ""
 
 
 def _bad_value(message: str) -> BadInput:

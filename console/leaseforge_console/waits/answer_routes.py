@@ -24,7 +24,7 @@ from leaseforge_console.flash import Flash
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
-from leaseforge_console.steps.signals import read_signal
+from leaseforge_console.steps.signals import describe_field, expected_type, read_signal
 from leaseforge_console.waits.views import KINDS, read_listed_waits
 from leaseforge_control.actions import catalog, jobs, steps
 from leaseforge_control.actions.context import ActionContext
@@ -85,14 +85,15 @@ async def send_signals(ctx: Ctx) -> Response[Any]:
     """Sends one value to all jobs. After an error in the value, the dialog keeps what was typed."""
     form = await ctx.form()
     waits, selected = await _read_selection(ctx, form, "signal")
+    steps_by_type = {expected_type(wait.step): wait.step for wait in waits}
     try:
-        values = {wait.step.value_type: read_signal(form.lines("value"), wait.step.value_type) for wait in waits}
+        values = {name: read_signal(form.lines("value"), step) for name, step in steps_by_type.items()}
     except BadInput as error:
         typed = {"text": form.lines("value"), "error": by_field(error)["value"], "reason": form.text("reason")}
         return await _render_dialog(ctx, "signal", waits, selected, status=422, **typed)
 
     def act(context: ActionContext, wait: WaitingJob) -> Awaitable[ResultCode]:
-        return steps.signal_job(context, wait.job.id, wait.step.signal, values[wait.step.value_type])
+        return steps.signal_job(context, wait.job.id, wait.step.signal, values[expected_type(wait.step)])
 
     return await _answer_each(ctx, "signal", act, waits, selected)
 
@@ -144,6 +145,7 @@ async def _render_dialog(
     ctx: RequestContext, verb: str, waits: list[WaitingJob], selected: int, *, status: int = 200, **typed: str
 ) -> Response[str]:
     page = {"verb": verb, "waits": waits, "selected": selected, "text": "", "error": "", "reason": "", **typed}
+    page["field"] = describe_field(wait.step for wait in waits)
     return await ctx.render_dialog("waits/confirm.html", page, PageInfo("Waits", "waits"), status=status)
 
 

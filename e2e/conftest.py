@@ -93,6 +93,7 @@ def visit(
         scripted: bool = True,
         at: Product | None = None,
         new_session: bool = False,
+        zone: str | None = None,
     ) -> Console:
         url = (at or product).url
         known = None if new_session or login is None else sessions.get((url, login[0]))
@@ -100,6 +101,7 @@ def visit(
             viewport={"width": width, "height": 740 if width < 700 else 900},
             java_script_enabled=scripted,
             storage_state=known,
+            timezone_id=zone,
             ignore_https_errors=True,
         )
         context.set_default_timeout(PATIENCE_MS)

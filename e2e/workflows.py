@@ -1,6 +1,7 @@
 """Tasks with steps, for the stories about waits."""
 
 from datetime import timedelta
+from enum import StrEnum
 
 from leaseforge import AsyncSteps, current_context, task
 
@@ -34,3 +35,16 @@ async def print_label(order: int, pallet: int) -> int:
     if pallet == 2 and not current_context().job.replays:
         raise OSError(f"no paper for order {order}")
     return pallet
+
+
+class Answer(StrEnum):
+    """The reply to an offer."""
+
+    YES = "yes"
+    NO = "no"
+
+
+@task(name="offer", queue=QUEUE)
+async def offer(customer: int) -> str:
+    """Waits for one of two answers."""
+    return await AsyncSteps(current_context()).wait_for("answer", Answer)

@@ -19,6 +19,10 @@
     (next || byId("main"))?.focus({ preventScroll: !next });
   });
 
+  // On a phone the tabs of Jobs scroll sideways.
+  const tab = document.querySelector("#states [aria-current]");
+  if (tab) tab.parentElement.scrollLeft = tab.offsetLeft - (tab.parentElement.clientWidth - tab.offsetWidth) / 2;
+
   const toast = (tone, text) => document.dispatchEvent(new CustomEvent("toast", { detail: { tone, text } }));
 
   document.addEventListener("click", (event) => {

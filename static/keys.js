@@ -78,6 +78,14 @@
     event.preventDefault();
     act();
   });
+  // Not a single key, so it also works while those are off.
+  document.addEventListener("keydown", (event) => {
+    if (event.key?.toLowerCase() !== "z" || !(event.ctrlKey || event.metaKey) || event.shiftKey || event.altKey) return;
+    const undo = [...document.querySelectorAll("[data-undo]")].at(-1);
+    if (!undo || document.querySelector("dialog[open]") || isTyping(event.target)) return;
+    event.preventDefault();
+    undo.click();
+  });
   // Out of a field and back to the page: the keys work again.
   document.addEventListener("keydown", (event) => {
     if (event.key === "Escape" && isTyping(event.target) && !document.querySelector("dialog[open]")) event.target.blur();

@@ -73,9 +73,19 @@
       // The user's own action may have removed it. An immediate reload would cancel that action's redirect.
       if (!document.querySelector("dialog:modal")) setTimeout(reload, Date.now() - submittedAt < STALE_MS ? STALE_MS : 0);
     } else if (data) {
-      await htmx.swap({ text: withoutSelectedLists(data), sourceElement: frame, target: frame, swap: "none" });
+      await keepingMarkedRow(() => htmx.swap({ text: withoutSelectedLists(data), sourceElement: frame, target: frame, swap: "none" }));
     }
     showState();
+  }
+
+  // In a scrolled list, the row with the focus or the preview stays in place while rows above it come and go.
+  async function keepingMarkedRow(update) {
+    const row = document.activeElement.closest("#main tr[id]") ?? document.querySelector("#main tr[aria-current]");
+    const top = row?.getBoundingClientRect().top;
+    const isKept = scrollY > 0 && top > 0 && top < innerHeight;
+    await update();
+    const updated = isKept && document.getElementById(row.id);
+    if (updated) scrollBy(0, updated.getBoundingClientRect().top - top);
   }
 
   // Rows must neither move nor disappear while some are selected.

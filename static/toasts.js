@@ -20,7 +20,7 @@
     region.append(box);
   }
 
-  // Errors and toasts with Undo stay until they are closed.
+  // Toasts with Undo stay until they are closed, and errors until then or until the next action.
   function expire(box) {
     if (box.dataset.tone === "bad" || "stays" in box.dataset || box.dataset.expires) return;
     box.dataset.expires = "yes";
@@ -73,6 +73,10 @@
   document.addEventListener("htmx:after:request", (event) => {
     const { ctx } = event.detail;
     if (ctx.hx?.redirect || ctx.hx?.refresh) return;
+    // The server has taken an action, so earlier errors are outdated. The toasts of this answer come afterwards.
+    if (ctx.request.method !== "GET" && ctx.response.raw.ok && ctx.text.includes('id="toasts"')) {
+      for (const box of document.querySelectorAll('.toast[data-tone="bad"]')) box.remove();
+    }
     const wanted = ctx.hx?.reselect ?? ctx.select;
     const fits = wanted?.startsWith("#")
       ? ctx.text.includes(`id="${wanted.slice(1)}"`)

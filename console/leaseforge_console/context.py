@@ -193,7 +193,9 @@ class RequestContext:
             title=info.title,
             identity=self.identity,
             now=snapshot.now if snapshot else datetime.now(UTC),
-            sidebar=sidebar(visible, info.section, self.identity),
+            sidebar=sidebar(
+                visible, info.section, self.identity, self.live.waits.last_total(visible) if visible else 0
+            ),
             bell=visible_incidents(visible, self.identity) if visible else (),
             stream_path=None if is_live else f"/live?section={quote(info.section)}",
             has_shortcuts=self.request.cookies.get(KEYS_COOKIE) != "off",

@@ -1,6 +1,8 @@
 """Numbers, sizes, times and ids as an operator reads them. Templates format with these and nothing else."""
 
 import re
+from collections import Counter
+from collections.abc import Sequence
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta, tzinfo
 
@@ -171,6 +173,13 @@ def job_summary(job: Job) -> str:
     return " · ".join([*job.tags[:2], describe_arguments(job) or short(job.id)])
 
 
+def job_labels(jobs: Sequence[Job]) -> list[str]:
+    """The summary of each row of a list. Rows that would look the same also get the start of their id."""
+    rows = [(job.type, job_summary(job)) for job in jobs]
+    counts = Counter(rows)
+    return [f"{row[1]} · {short(job.id)}" if counts[row] > 1 else row[1] for job, row in zip(jobs, rows, strict=True)]
+
+
 def worker_name(worker_id: str) -> str:
     """`host:pid` for an id that a worker has generated, as on the page of that worker."""
     return re.sub(r"-(\d+)-[0-9a-f]{10}$", r":\1", worker_id)
@@ -215,6 +224,7 @@ FILTERS = {
         worker_name,
         short,
         job_summary,
+        job_labels,
         plural,
         state_label,
         wait_label,

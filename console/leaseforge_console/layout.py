@@ -111,9 +111,9 @@ class Layout:
         return all(map(self.identity.has_queue, queues))
 
 
-def sidebar(snapshot: Snapshot | None, section: str, identity: Identity) -> tuple[SidebarItem, ...]:
+def sidebar(snapshot: Snapshot | None, section: str, identity: Identity, waits: int = 0) -> tuple[SidebarItem, ...]:
     """Returns the pages that the user may open, with their counts."""
-    counts = _sidebar_counts(snapshot) if snapshot else {}
+    counts = _sidebar_counts(snapshot) | {"waits": Count(waits)} if snapshot else {}
     return tuple(
         replace(item, is_current=item.section == section, count=counts.get(item.section))
         for item in SIDEBAR

@@ -121,3 +121,28 @@ def test_a_signal_of_the_wrong_type_is_corrected(visit, site):
     page.get_by_role("button", name="Retry", exact=True).click()
 
     assert wait_for_state(product, job.id, JobState.COMPLETED).result == b'"4900: DHL-1"'
+
+
+@pytest.mark.slow
+def test_a_signal_that_would_kill_many_jobs_is_refused_and_the_right_one_needs_no_quotes(visit, site):
+    product, client = site
+    jobs = client.enqueue_many([workflows.offer.job(number) for number in range(20)])
+    eventually_sync(lambda: all(client.job(job).waits_for == "signal" for job in jobs), within_s=60)
+    console = visit(login=OPERATOR, at=product)
+    page, value = console.page, console.dialog.get_by_label("Value")
+
+    console.go_to("Waits")
+    page.get_by_role("link", name="offer").click()
+    expect(page.locator("#waits")).to_contain_text("customer 19")
+    page.get_by_label("Select all on this page").click()
+    page.get_by_role("button", name="Send signal…").click()
+    value.fill('"Yes"')
+    with console.watch.expecting(422):
+        console.dialog.get_by_role("button", name="Send signal").click()
+        expect(console.dialog.locator(".wrong")).to_have_text("The task expects Answer: Literal['yes', 'no'].")
+    console.watch.check()
+    value.fill("yes")
+    console.dialog.get_by_role("button", name="Send signal").click()
+
+    console.expect_message("Signalled 20 jobs.")
+    assert {wait_for_state(product, job.id, JobState.COMPLETED, JobState.DEAD).result for job in jobs} == {b'"yes"'}

@@ -55,7 +55,7 @@ class DelayedPage:
     @property
     def chart(self) -> charts.Chart | None:
         """The chart in the user's time zone. None without delayed jobs."""
-        return _draw(self.due) if self.due and self.due.total else None
+        return _draw(self.due, self.held) if self.due and self.due.total else None
 
     @property
     def is_chart_wider(self) -> bool:
@@ -70,8 +70,11 @@ def choose_range(within: DueCounts, total: int) -> int:
     return next(seconds for seconds, count in zip(RANGES, counts, strict=True) if count >= enough)
 
 
-def _draw(due: DueTimes) -> charts.Chart:
-    """Draws the jobs that fall due in each step. The first step includes overdue jobs."""
+def _draw(due: DueTimes, held: int) -> charts.Chart:
+    """Draws the jobs that fall due in each step. The first step includes overdue jobs.
+
+    The `held` jobs are checked again within an hour, so every range has them. The legend leaves them out.
+    """
 
     def per_step(counts: Sequence[int]) -> list[int]:
         return [after - before for before, after in pairwise([0, *counts])]
@@ -79,6 +82,6 @@ def _draw(due: DueTimes) -> charts.Chart:
     scheduled, retrying = due.counts.scheduled, due.counts.retrying
     series = [
         charts.Series("Retrying", per_step(retrying), "l2", number(retrying[-1])),
-        charts.Series("Scheduled", per_step(scheduled), "area", number(scheduled[-1])),
+        charts.Series("Scheduled", per_step(scheduled), "area", number(max(scheduled[-1] - held, 0))),
     ]
     return charts.chart("Jobs that fall due", due.start, STEPS_S[due.seconds], series)

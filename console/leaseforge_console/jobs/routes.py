@@ -59,11 +59,9 @@ async def load_jobs(reader: Reader, snapshot: Snapshot, query: JobQuery, cursor:
             break
         later = await reader.find_jobs(query, cursor=found.next, limit=PAGE_SIZE)
         found = replace(later, searched=found.searched + later.searched)
-    claimed_ahead = 0
-    if query.states == (JobState.RUNNING,) and not is_search(query):
-        claimed_ahead = sum(queue.claimed_ahead for queue in snapshot.queues if query.allows("queue", queue.name))
     has_filters = is_search(query.without("state"))
-    held = 0 if has_filters else sum(queue.held for queue in snapshot.queues if query.allows("queue", queue.name))
+    queues = [] if has_filters else [queue for queue in snapshot.queues if query.allows("queue", queue.name)]
+    claimed_ahead, held = sum(queue.claimed_ahead for queue in queues), sum(queue.held for queue in queues)
     found, leases = await _add_details(reader, snapshot, found)
     return JobList(query, cursor, found, counts, total, claimed_ahead, leases, held)
 

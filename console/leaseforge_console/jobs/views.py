@@ -1,12 +1,15 @@
 """The list of jobs: its filter chips, state tabs and pager."""
 
+from collections import Counter
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from urllib.parse import urlencode
 
 from leaseforge.features.search.counts import JobCounts
 from leaseforge.features.search.find import JobPage
+from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import SUBSTATES, WORD, JobQuery, Term
 from leaseforge.model.ranges import RANGE_NAMES, TIME_NAMES
@@ -17,6 +20,7 @@ from leaseforge_console.jobs.query_times import describe_time
 from leaseforge_control.jobs.leases import LeaseInfo
 
 PAGE_SIZE = 50
+_FLOOD_ROWS = 30
 
 
 def jobs_path(query: JobQuery, cursor: str = "", *, arguments: str = "") -> str:
@@ -55,6 +59,7 @@ class JobList:
     counts: JobCounts
     total: int | None
     claimed_ahead: int
+    """Running jobs that wait in a worker for a slot. Like all pages, the tabs count them as waiting. 0 in a search."""
     leases: dict[str, LeaseInfo]
     """The running jobs of the page, by id."""
     held: int = 0
@@ -80,18 +85,42 @@ class JobList:
 
         def tab(label: str, query: JobQuery) -> Tab:
             count = None if by_state is None else sum(by_state.get(state, 0) for state in query.states)
+            ahead = {(JobState.READY,): self.claimed_ahead, (JobState.RUNNING,): -self.claimed_ahead}.get(
+                query.states, 0
+            )
             if self.held and count is not None and query.states in ((JobState.READY,), (JobState.SCHEDULED,)):
                 sign, change = ("", self.held) if JobState.READY in query.states else ("-", -self.held)
                 query, count = JobQuery((*query.terms, Term("state", "held", sign))), max(count + change, 0)
             is_current = set(query.terms) == set(self.query.terms)
+            count = count if self.total is None or not is_current else self.total
             return Tab(
-                label.capitalize(),
-                self.path(query),
-                is_current,
-                count if self.total is None or not is_current else self.total,
+                label.capitalize(), self.path(query), is_current, None if count is None else max(count + ahead, 0)
             )
 
         return [tab("all", rest), *(tab(label, rest.narrow(state=state)) for state, label in STATE_LABELS.items())]
+
+    @property
+    def waiting_elsewhere(self) -> list[tuple[str, str]]:
+        """For a list of waiting jobs: text and path of those that its tab counts, but that have another state."""
+        states, rest = set(self.query.values("state")), self.query.without("state")
+        if JobState.READY not in states or not states <= {JobState.READY, "held"}:
+            return []
+        others = (
+            (0 if "held" in states else self.held, "held for their key", "held"),
+            (self.claimed_ahead, "waiting in workers for a slot", JobState.RUNNING),
+        )
+        return [(f"{count:,} {text}", jobs_path(rest.narrow(state=state))) for count, text, state in others if count]
+
+    @property
+    def flood(self) -> tuple[str, str] | None:
+        """The type that fills the first page and hides other types, and the path of the list without it."""
+        if self.cursor or not self.found.next or self.query.job_conditions:
+            return None
+        for name, count in Counter(job.type for job in self.found.items).most_common(1):
+            if count >= _FLOOD_ROWS and (self.counts.by_type or {}).get(name, 0) < (self.total or 0):
+                with suppress(BadInput):  # the type of a damaged job
+                    return name, jobs_path(JobQuery((*self.query.terms, Term("type", name, "-"))))
+        return None
 
     @property
     def summary(self) -> str:

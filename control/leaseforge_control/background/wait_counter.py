@@ -38,7 +38,7 @@ class WaitCounts:
 
 
 class WaitCounter:
-    """Keeps the last count of each large queue. The application's lifespan calls `run`."""
+    """Keeps the last count of each queue. The application's lifespan calls `run`."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -57,16 +57,29 @@ class WaitCounter:
         for name in sorted(filter(sizes.get, sizes), key=sizes.__getitem__):
             budget -= max(sizes[name], _QUEUE_COST)
             if budget >= 0:
-                parts.append(await self._count(name, snapshot.now))
+                self._counts[name] = await self._count(name, snapshot.now)
+                parts.append(self._counts[name])
             else:
                 large.append(name)
-        await self._request(large, snapshot.now)
+        if any(name not in self._counts for name in self._request(large, snapshot.now)):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._is_idle.wait(), FIRST_PASS_S)
         parts += [self._counts[name] for name in large if name in self._counts]
         return WaitCounts(
             tuple(group for part in parts for group in part.groups),
             min((part.counted_at for part in parts if part.groups), default=snapshot.now),
             tuple(name for name in large if name not in self._counts),
         )
+
+    def last_total(self, snapshot: Snapshot) -> int:
+        """Returns the number of all waits from the last counts, and requests a pass for those that are outdated."""
+        self._forget_deleted_queues(snapshot)
+        sizes = {
+            info.name: size for info in snapshot.queues if (size := info.counts[JobState.SCHEDULED] - info.held) > 0
+        }
+        self._request(sizes, snapshot.now)
+        counted = sizes.keys() & self._counts.keys()
+        return sum(min(sum(group.count for group in self._counts[name].groups), sizes[name]) for name in counted)
 
     def expire(self) -> None:
         """Makes the next read request a pass, because a user has just answered waits."""
@@ -93,20 +106,18 @@ class WaitCounter:
 
     def _forget_deleted_queues(self, snapshot: Snapshot) -> None:
         """Their passes would go on delaying the others, and a new queue of the same name would get their counts."""
-        for name in self._took_s.keys() - {info.name for info in snapshot.queues}:
+        for name in {*self._took_s, *self._counts} - {info.name for info in snapshot.queues}:
             for by_queue in (self._counts, self._due_at, self._took_s):
                 by_queue.pop(name, None)
 
-    async def _request(self, queues: Iterable[str], now: datetime) -> None:
+    def _request(self, queues: Iterable[str], now: datetime) -> list[str]:
+        """Returns the queues for which it has requested a pass."""
         due = [name for name in queues if name not in self._requested and time.monotonic() >= self._due_at.get(name, 0)]
-        if not due:
-            return
-        self._requested |= dict.fromkeys(due, now)
-        self._is_idle.clear()
-        self._has_requests.set()
-        if any(name not in self._counts for name in due):
-            with suppress(TimeoutError):
-                await asyncio.wait_for(self._is_idle.wait(), FIRST_PASS_S)
+        if due:
+            self._requested |= dict.fromkeys(due, now)
+            self._is_idle.clear()
+            self._has_requests.set()
+        return due
 
     async def _count(self, queue: str, now: datetime) -> WaitCounts:
         try:

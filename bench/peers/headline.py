@@ -1,6 +1,7 @@
 """The headline workloads: each queue's own worker command with its default logging, and plain functions as tasks."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -55,9 +56,11 @@ class Application:
     env: Mapping[str, str] = field(default_factory=dict)
 
 
-def leaseforge_application(name: str = "Leaseforge", checkout: Path | None = None) -> Application:
+def leaseforge_application(
+    name: str = "Leaseforge", checkout: Path | None = None, module: str = "for_leaseforge"
+) -> Application:
     """Returns Leaseforge, with the code of another checkout if given."""
-    app = f"{_APPS}.for_leaseforge"
+    app = f"{_APPS}.{module}"
     worker = [sys.executable, "-m", "leaseforge_cli", "worker", app, "--metrics-addr=off"]
     return Application(
         name,
@@ -117,8 +120,10 @@ def run_headline(bench: Bench, application: Application, row: Headline, scale: f
             return {"per_second": jobs.jobs / producer.call(jobs)["seconds"]}
         if not row.has_results:
             producer.call(jobs)
-        with _start_worker(application.worker(row), env, bench.folder / "worker.log") as check:
-            return _wait_for_results(producer, jobs) if row.has_results else _drain(runs, jobs.jobs, check)
+        with _start_worker(application.worker(row), env, bench.folder / "worker.log") as (pid, check):
+            if row.has_results:
+                return _wait_for_results(producer, jobs)
+            return _drain(runs, jobs.jobs, check) | {"memory_mib": _read_memory_mib(pid)}
 
 
 def _wait_for_results(producer: Program, jobs: Command) -> Figures:
@@ -134,9 +139,19 @@ def _drain(runs: Path, jobs: int, check: Callable[[], None]) -> Figures:
     return {"per_second": jobs / (max(map(float, times)) - min(map(float, times)))}
 
 
+def _read_memory_mib(pid: int) -> float:
+    """Returns the memory of a process and its descendants. A shared page counts in parts (PSS)."""
+    [own_kib] = re.findall(r"^Pss: +(\d+)", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.MULTILINE)
+    children = []
+    for status in Path("/proc").glob("[0-9]*/status"):
+        with suppress(OSError):  # the process has ended
+            children += [int(status.parent.name)] if f"\nPPid:\t{pid}\n" in status.read_text() else []
+    return int(own_kib) / 1024 + sum(map(_read_memory_mib, children))
+
+
 @contextmanager
-def _start_worker(argv: list[str], env: Mapping[str, str], log: Path) -> Iterator[Callable[[], None]]:
-    """Runs a worker command that logs to a file. Yields a function that raises WorkloadFailed if it has ended."""
+def _start_worker(argv: list[str], env: Mapping[str, str], log: Path) -> Iterator[tuple[int, Callable[[], None]]]:
+    """Runs a worker command that logs to a file. Yields its pid, and a check that raises if it has ended."""
     with (
         log.open("wb") as output,
         subprocess.Popen(
@@ -149,7 +164,7 @@ def _start_worker(argv: list[str], env: Mapping[str, str], log: Path) -> Iterato
                 raise WorkloadFailed(f"the worker has ended: {log.read_text()[-2000:]}")
 
         try:
-            yield check
+            yield worker.pid, check
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(worker.pid, signal.SIGKILL)

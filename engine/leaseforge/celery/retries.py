@@ -1,7 +1,7 @@
 """`Task.retry` and `autoretry_for`. A retry is a new attempt of the same job, unless it goes to another queue."""
 
 import random
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import replace
 from datetime import datetime
 from functools import wraps
@@ -21,10 +21,8 @@ from leaseforge.model.payloads import decode_result
 if TYPE_CHECKING:
     from leaseforge.celery.task import Task
 
-_SAME_JOB_OPTIONS = translate.BROKER_OPTIONS | {
-    *("headers", "ignore_result", "priority", "expires", "time_limit", "soft_time_limit", "countdown", "task_id"),
-    *translate.FAMILY_OPTIONS,
-}
+_SAME_JOB_OPTIONS = frozenset({"priority", "expires", "delay"})
+"""The `JobOptions` that a retry can change in its job."""
 _Arguments = tuple[Sequence[Any], Mapping[str, Any]]
 
 
@@ -54,17 +52,15 @@ def create_retry(
     if "args" in attempt.call.request:  # `apply` passes the objects themselves
         attempt.call.request |= {"args": arguments[0], "kwargs": arguments[1]}
         arguments = placeholders(*arguments)
-    others = sorted(name for name in merged.keys() - _SAME_JOB_OPTIONS if merged[name] not in (None, kept.get(name)))
+    translated = translate.job_options(task.app.conf, merged)
+    others = sorted(name for name in translated.keys() - _SAME_JOB_OPTIONS if translated[name] != kept.get(name))
     if others and not (ctx.job.is_child or ctx.job.batch or ctx.cancelled):
         attempt.next_job, changes = _create_follow_up(task, attempt, arguments, merged), {}
     else:
         if others:  # a parent or a batch would not wait for a follow-up, and a stopped attempt stores none
             logger.warning("this retry of task %s cannot change: %s", task.name, ", ".join(others))
-        changed = {name for name in _SAME_JOB_OPTIONS if merged.get(name) != kept.get(name)} | options.keys()
-        attempt.next_job, changes = (
-            None,
-            _find_changes(task, attempt, arguments if is_changed else None, merged, changed),
-        )
+        changes = _find_changes(task, attempt, arguments if is_changed else None, merged, options.keys())
+        attempt.next_job = None
     retry = Retry(exc=exc, when=when, **changes)
     if message:
         message.send_after()
@@ -98,7 +94,7 @@ def _create_follow_up(
 
 
 def _find_changes(
-    task: "Task", attempt: Attempt, arguments: _Arguments | None, options: dict[str, Any], changed: set[str]
+    task: "Task", attempt: Attempt, arguments: _Arguments | None, options: dict[str, Any], changed: Set[str]
 ) -> dict[str, Any]:
     """Returns the arguments of `leaseforge.Retry`. `changed` names the options that the retry gives."""
     job, changes = attempt.ctx.job, dict[str, Any]()

@@ -28,7 +28,7 @@ class Signal:
     def __init__(self) -> None:
         self.receivers: list[_Connection] = []
 
-    def connect(self, receiver: Any = None, /, *args: Any, **options: Any) -> Any:
+    def connect(self, receiver: Any = None, *args: Any, **options: Any) -> Any:
         """Adds a receiver, also as a decorator. `sender` is a task, or its name in the signals of a call."""
         if callable(receiver):
             return self._connect(receiver, *args, **options)

@@ -222,7 +222,7 @@ def test_receiver_is_connected_once_and_can_be_disconnected():
     def receive(sender, **_):
         calls.append(sender)
 
-    signal.connect(receive), signal.connect()(receive)
+    signal.connect(receiver=receive), signal.connect()(receive)
     signal.connect(lambda **_: calls.append("named"), sender="a", dispatch_uid="one")
     signal.connect(lambda **_: calls.append("twice"), sender="a", dispatch_uid="one")
     signal.send("a"), signal.send("b")

@@ -88,7 +88,7 @@ def test_retry_that_changes_only_options_or_headers_keeps_the_steps(app, client)
     def pay(self):
         Steps().run("charge", charges.append, "charged")
         if not self.request.retries:
-            raise self.retry(priority=1, time_limit=60, max_retries=9)
+            raise self.retry(priority=1, time_limit=60, max_retries=9, serializer="json", queue="celery")
         return self.request.sent
 
     result = pay.delay()

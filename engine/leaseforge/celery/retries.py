@@ -16,6 +16,7 @@ from leaseforge.celery.execution import Attempt
 from leaseforge.celery.serialization import META
 from leaseforge.celery.settings import logger
 from leaseforge.celery.time_limits import Limits
+from leaseforge.model.limits import MAX_TIMEOUT_MS
 from leaseforge.model.payloads import decode_result
 
 if TYPE_CHECKING:
@@ -109,7 +110,8 @@ def _find_changes(
         expires = changes["expires"] = translated.get("expires", False)
         meta["expires"] = expires.isoformat() if expires else None
     if changed & {"time_limit", "soft_time_limit"}:
-        changes["timeout"] = task.caller.to_timeout(Limits.read(options))
+        default = task.leaseforge_task.options.timeout or (job.options.timeout and MAX_TIMEOUT_MS / 1000)
+        changes["timeout"] = task.caller.to_timeout(Limits.read(options)) or default  # a timeout cannot be removed
     if (max_attempts := _find_max_attempts(task, attempt)) is not None:
         changes["max_attempts"], meta["sets_limit"] = max_attempts, True
     if arguments is not None:

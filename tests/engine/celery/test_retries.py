@@ -124,6 +124,19 @@ def test_job_has_the_real_limit_of_attempts(app, client, options, given, declare
     )
 
 
+def test_retry_can_lift_the_time_limit_of_its_call(app, client):
+    @app.task(bind=True)
+    def export(self):
+        if not self.request.retries:
+            raise self.retry(time_limit=None)
+        return self.request.timelimit
+
+    result = export.apply_async(time_limit=60)
+    run_jobs(app)
+
+    assert (result.get(), client.job(result.id).options.timeout) == ([None, None], 7 * 86_400)
+
+
 def test_limit_of_another_producer_stays(app, client):
     @app.task(bind=True, name="poll")
     def poll(self):

@@ -82,11 +82,12 @@ def _queues_and_workers(snapshot: Snapshot) -> Iterator[Result]:
     for queue in snapshot.queues:
         name, path = queue.name, f"/queues/{queue.name}"
         yield Result(name, "Queue", path, "queues", Permission.QUEUES_READ)
-        for verb in ("Resume" if queue.paused else "Pause", "Purge"):
+        pause = {"resume": "Resume", "pause": "Change the pause of"} if queue.paused else {"pause": "Pause"}
+        for verb, label in (pause | {"purge": "Purge"}).items():
             yield Result(
-                f"{verb} {name}…",
+                f"{label} {name}…",
                 "Action",
-                f"{path}/{verb.lower()}",
+                f"{path}/{verb}",
                 "queues",
                 Permission.QUEUES_WRITE,
                 opens_dialog=True,

@@ -35,6 +35,7 @@ def labels(query: str, role: Role = Role.ADMIN) -> list[str]:
         ("pause emails", "Pause emails…"),
         ("emails pause", "Pause emails…"),
         ("resume bulk", "Resume emails-bulk…"),
+        ("pause emails-bulk", "Change the pause of emails-bulk…"),
         ("purge bil", "Purge billing…"),
         *((word, "Dead letters") for word in ("fail", "dlq", "DLQ", "dead", "dead letter")),
         *((word, "Delayed") for word in ("delayed", "scheduled")),

@@ -1,7 +1,7 @@
 """Answers the selected waits. Each job gets the action for one job, and a separate audit entry."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from litestar import Response, get, post
@@ -16,7 +16,6 @@ from leaseforge.store.call import Plan
 from leaseforge_api.action_access import performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_auth.audit.action import action_of
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import plural
@@ -24,6 +23,7 @@ from leaseforge_console.flash import Flash
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
+from leaseforge_console.selection import act_on_each
 from leaseforge_console.steps.signals import describe_field, expected_type, read_signal
 from leaseforge_console.waits.views import KINDS, read_listed_waits
 from leaseforge_control.actions import catalog, jobs, steps
@@ -152,14 +152,19 @@ async def _render_dialog(
 async def _answer_each(
     ctx: RequestContext, verb: str, act: Act, waits: list[WaitingJob], selected: int
 ) -> Response[Any]:
-    done = 0
+    by_job = {wait.job.id: wait for wait in waits}
+
+    async def answer(context: ActionContext, job_id: str) -> bool:
+        try:
+            return await act(context, by_job[job_id]) is ResultCode.OK
+        except _CHANGED:
+            return False
+
     try:
-        for wait in waits:
-            done += await _answer_one(ctx, act, wait)
+        done = await act_on_each(ctx, list(by_job), answer)
     finally:
-        ctx.action.note(selected=selected, done=done)
+        ctx.action.note(selected=selected)
         ctx.live.waits.expire()
-        ctx.live.refresh(ctx.request.auth)
     if not done:
         return ctx.refuse(_list_path(ctx), _NONE_WAITS)
     rest = f" {plural(selected - done, 'job')} did not wait for this." if done < selected else ""
@@ -170,19 +175,6 @@ def _list_path(ctx: RequestContext) -> str:
     """The list in which the jobs were selected. Without JavaScript, the request comes from the dialog's page."""
     page = ctx.current_page()
     return page if page.partition("?")[0] == f"{HOME}/waits" else f"{HOME}/waits"
-
-
-async def _answer_one(ctx: RequestContext, act: Act, wait: WaitingJob) -> bool:
-    """Returns whether the job was changed."""
-    audit, status = await action_of(ctx.request).begin_part(wait.job.id), 500
-    try:
-        result = await act(replace(ctx.action, audit=audit, refresh_pages=None), wait)
-        status = 200
-    except _CHANGED:
-        result, status = ResultCode.CONFLICT, 409
-    finally:
-        await audit.close(status)
-    return result is ResultCode.OK
 
 
 routes = [confirm, decide, send_signals, skip, cancel]

@@ -81,3 +81,8 @@ def test_sparks_without_data_show_the_base_line(values: Values) -> None:
 @pytest.mark.parametrize(("part", "text"), [(0, "0%"), (0.00001, "0.1%"), (0.5, "50%"), (0.9999, "99.9%"), (1, "100%")])
 def test_share_is_never_rounded_to_nothing_or_all(part: float, text: str) -> None:
     assert percent(part) == text
+
+
+@pytest.mark.parametrize(("step_s", "unit"), [(10, "per 10 s"), (300, "per 5 min"), (3600, "per hour")])
+def test_a_chart_names_the_time_that_each_value_covers(step_s, unit):
+    assert chart("Finished jobs", START, step_s, [Series("Completed", [1])]).per_step == unit

@@ -9,6 +9,7 @@ from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
+from leaseforge_console.filters import NOTHING
 from leaseforge_console.queues import views
 from tests.api.support import claim_job, kill_job, report_worker
 from tests.console.browsing import Visitor, words
@@ -46,7 +47,7 @@ async def test_workers_are_listed_and_their_absence_explained(operator: Visitor,
 
     await report_worker(store, "w1")
 
-    assert "here:1 Running 0 / 4 default" in words((await operator.get("/console/workers")).text)
+    assert f"here:1 Running 0 / 4 {NOTHING} {NOTHING} default" in words((await operator.get("/console/workers")).text)
 
 
 @pytest.mark.parametrize(

@@ -81,6 +81,7 @@ QUERIES = {
     "/api/schedule-preview": "cron=0 3 * * *",
     "/console/operations/new": "action=retry&q=queue:ready",
     "/console/queues/{queue}": "by=Order",
+    "/console/selected-queues": "action=pause&queue=ready",
     "/console/waits": "q=type:send_email",
     "/console/waits/confirm": "action=skip",
     "/console/search": "q=type:send_email",
@@ -220,7 +221,9 @@ async def test_a_dialog_for_another_queue_says_why_it_does_not_open(root, subjec
                 assert answer.status_code == 200
                 continue
             named = [queue for name, queue in queues.items() if f"{{{name}}}" in route.template]
-            await check_refusal(store, answer, named[0] if named else "ready" if "queue:ready" in path else "*")
+            await check_refusal(
+                store, answer, named[0] if named else "ready" if re.search("queue[:=]ready", path) else "*"
+            )
 
 
 @pytest.mark.slow

@@ -251,3 +251,9 @@ def is_busy(client: redis.Redis) -> bool:
     except redis.ResponseError:
         return True
     return False
+
+
+def test_a_refused_connection_is_described_without_the_number_of_its_error() -> None:
+    error = redis.exceptions.ConnectionError("Error 111 connecting to redis:6379. Connection refused.")
+
+    assert str(to_store_error(error)) == "Redis is not available: cannot connect to redis:6379. Connection refused."

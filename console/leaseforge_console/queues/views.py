@@ -27,6 +27,8 @@ _MAX_TAG_GROUPS = 2
 _KEYS = "Job key"
 """Has a space, so that it differs from the tab of any tag."""
 _MIN_FLOOD_JOBS = 20
+_SHRUNK = 0.98
+"""Samples keep the highest value, so a slightly lower one means nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +89,7 @@ class QueueRow:
         before = next((count for count in recent if count is not None), self.info.waiting)
         if rate.completed <= rate.enqueued:
             if self.info.waiting < before:
-                return "shrinking" if self.diagnosis else "steady"
+                return "shrinking" if self.diagnosis and self.info.waiting < _SHRUNK * before else "steady"
             return "growing" if self.diagnosis and rate.completed < rate.enqueued else "steady"
         return about(max(self.info.waiting / (rate.completed - rate.enqueued), 1))
 

@@ -21,7 +21,8 @@ MAX_LISTED_BYTES = 4 * 1024
 MAX_TEXT = 256
 """Characters of a search."""
 _SHOWN_CHARACTERS = 100
-_BEFORE_MATCH = 30
+_CONTEXT = 40
+_SEPARATOR = re.compile(r"[{},]")
 _DOUBLE_QUOTES = '"\u201c\u201d\u201e'
 _WORD = re.compile(rf"[{_DOUBLE_QUOTES}]([^{_DOUBLE_QUOTES}]*)[{_DOUBLE_QUOTES}]|([^\s{_DOUBLE_QUOTES}]+)")
 _PUNCTUATION = "{}[]," + "".join([*QUOTES, *QUOTES.values()])
@@ -79,13 +80,16 @@ def parse_words(text: str) -> list[str]:
 
 
 def find_words(payload: Payload, words: Sequence[str]) -> str | None:
-    """Returns the masked text around the first word, or None unless the payload has all words."""
+    """Returns the masked argument with the first word, or None unless the payload has all words."""
     text = _searchable_text(payload.content or b"", payload.content_type)
     lower = text.lower()
     if not all(word in lower for word in words):
         return None
-    start = max(lower.index(words[0]) - _BEFORE_MATCH, 0)
-    return ("…" if start else "") + _cut(text[start:])
+    start = lower.index(words[0])
+    end = start + len(words[0])
+    before = _SEPARATOR.split(text[max(start - _CONTEXT, 0) : start])[-1]
+    after = _SEPARATOR.split(text[end : end + _CONTEXT])[0]
+    return f"{'…' * (len(before) == _CONTEXT)}{before}{text[start:end]}{after}{'…' * (len(after) == _CONTEXT)}"
 
 
 def _searchable_text(content: bytes, content_type: str) -> str:

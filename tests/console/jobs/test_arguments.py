@@ -111,7 +111,7 @@ async def test_a_long_search_says_how_far_it_got_and_continues(operator, store, 
     assert "of 2 of 3 jobs. Skipped 1 with more than 64 KiB. Continue search" in live_regions(first)["jobs"]
     assert "1 more found. Searched the arguments of all 3 jobs. Skipped 1" in live_regions(second)["jobs"]
     assert listed(second) == [jobs[2].id]
-    assert "xxx,customer:7003" in words(second)
+    assert f"{jobs[2].id[:8]}… customer:7003 Waiting" in words(second)
 
 
 async def test_tabs_and_new_filters_keep_the_search_in_arguments(operator):

@@ -22,7 +22,7 @@ MAX_TEXT = 256
 """Characters of a search."""
 _SHOWN_CHARACTERS = 100
 _CONTEXT = 40
-_SEPARATOR = re.compile(r"[{},]")
+_SEPARATOR = re.compile(r"[][{},]")
 _DOUBLE_QUOTES = '"\u201c\u201d\u201e'
 _WORD = re.compile(rf"[{_DOUBLE_QUOTES}]([^{_DOUBLE_QUOTES}]*)[{_DOUBLE_QUOTES}]|([^\s{_DOUBLE_QUOTES}]+)")
 _PUNCTUATION = "{}[]," + "".join([*QUOTES, *QUOTES.values()])
@@ -76,13 +76,13 @@ def parse_words(text: str) -> list[str]:
     words = [phrase or word.strip(_PUNCTUATION) for phrase, word in _WORD.findall(trim(text))]
     if len(text) > MAX_TEXT or not any(words):
         raise BadInput([FieldProblem("arguments", f"must be text of 1 to {MAX_TEXT} characters")])
-    return [_flatten(word.encode(errors="replace").decode()).lower() for word in words if word]
+    return [_lower(_flatten(word.encode(errors="replace").decode())) for word in words if word]
 
 
 def find_words(payload: Payload, words: Sequence[str]) -> str | None:
     """Returns the masked argument with the first word, or None unless the payload has all words."""
     text = _searchable_text(payload.content or b"", payload.content_type)
-    lower = text.lower()
+    lower = _lower(text)
     if not all(word in lower for word in words):
         return None
     start = lower.index(words[0])
@@ -90,6 +90,11 @@ def find_words(payload: Payload, words: Sequence[str]) -> str | None:
     before = _SEPARATOR.split(text[max(start - _CONTEXT, 0) : start])[-1]
     after = _SEPARATOR.split(text[end : end + _CONTEXT])[0]
     return f"{'…' * (len(before) == _CONTEXT)}{before}{text[start:end]}{after}{'…' * (len(after) == _CONTEXT)}"
+
+
+def _lower(text: str) -> str:
+    """Keeps the length, which `str.lower` changes for the dotted capital I."""
+    return text.replace("\u0130", "i").lower()
 
 
 def _searchable_text(content: bytes, content_type: str) -> str:

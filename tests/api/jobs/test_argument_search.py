@@ -19,6 +19,7 @@ CALL = {
     "path": "C:\\in\\a.txt",
     "note": 'say "hi"',
     "amount": 49.9,
+    "city": "\u0130zmir",
     "items": [{"sku": "A-17", "api_key": "sk-inner"}],
     "password": "hunter2",
     "credentials": {"user": "ada-login"},
@@ -60,6 +61,7 @@ def ids_of(pages):
         "C:\\in\\a.txt",
         '"say hi"',
         "49.9",
+        "izmir",
     ],
 )
 async def test_a_job_is_found_by_any_of_its_arguments(client, admin, store, text):

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Self
+from urllib.parse import urlsplit
 
 from leaseforge.store.scripts import SCRIPTS
 from tests.support.waiting import free_port
@@ -84,7 +85,8 @@ class Proxy:
 
     def url(self, database_url: str) -> str:
         """Returns the URL of the same database through this proxy."""
-        return f"redis://127.0.0.1:{self.port}/{database_url.rpartition('/')[2]}"
+        login, at, _ = urlsplit(database_url).netloc.rpartition("@")
+        return f"redis://{login}{at}127.0.0.1:{self.port}/{database_url.rpartition('/')[2]}"
 
     def drop_open_connections(self) -> None:
         """Ends the open connections for the server only. Clients still see them as open. New connections work."""

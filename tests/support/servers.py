@@ -13,7 +13,7 @@ from leaseforge.features.embedded.binary import BUNDLED, EmbeddedServerError, Se
 from leaseforge.features.embedded.server import EmbeddedServer
 from tests.support.components import unavailable
 from tests.support.programs import require_system_mark
-from tests.support.secure_redis import IS_SECURE, add_users, tls_config
+from tests.support.secure_redis import IS_SECURE, load_users, plain_url, secure_config
 from tests.support.waiting import free_port
 
 BINARIES = {"embedded": BUNDLED, "redis": "redis-server"}
@@ -46,7 +46,7 @@ class OwnServer:
 
     def clean_database(self) -> str:
         """Empties the next logical database. Returns its URL. Refuses a server that we did not start."""
-        url = f"redis://127.0.0.1:{self.port}/{self._numbers[0]}"
+        url = plain_url(self.port, self._numbers[0])
         self._numbers.rotate(-1)
         with redis.Redis.from_url(url) as client:
             answering = client.info("server")["process_id"]
@@ -73,10 +73,10 @@ def chosen_binary() -> ServerBinary:
 
 def start_server(data_dir: Path) -> OwnServer:
     """Starts the Redis server of a test session."""
-    tls = tls_config(data_dir) if IS_SECURE else {}
+    tls = secure_config(data_dir) if IS_SECURE else {}
     server = OwnServer(launch_server(data_dir, chosen_binary(), {"databases": str(DATABASES), **tls}))
     if tls:
-        add_users(server.port, tls)
+        load_users(server.port, tls)
     return server
 
 

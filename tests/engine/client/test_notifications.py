@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -203,11 +204,11 @@ def test_a_job_lists_each_waiter_once_and_only_the_latest_hundred(live_queue: Li
 @pytest.fixture
 def old_users(live_queue: LiveQueue) -> Iterator[dict[str, str]]:
     """The URL of each role, with rules that allow no Pub/Sub."""
-    users = user_rules()
+    users = {name.replace("leaseforge-", "old-"): rules for name, rules in user_rules().items()}
     for name, rules in users.items():
         old_rules = (*rules.split(), "resetchannels", "-@pubsub")
         live_queue.raw.execute_command("ACL", "SETUSER", name, "on", "nopass", *old_rules)
-    yield {name.removeprefix("leaseforge-"): live_queue.url.replace("//", f"//{name}:any@") for name in users}
+    yield {name.removeprefix("old-"): re.sub("//(.*@)?", f"//{name}:any@", live_queue.url) for name in users}
     live_queue.raw.acl_deluser(*users)
 
 

@@ -21,6 +21,7 @@ from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.sockets import format_address
 from leaseforge.observability.health_server import HealthServer
 from leaseforge.tasks.decorator import task
+from tests.support.secure_redis import plain_url
 from tests.support.waiting import eventually
 
 
@@ -81,7 +82,7 @@ def redis_pool(server):
         assert client.echo(number) == b"%d" % number
 
     with redis.Redis.from_pool(
-        redis.BlockingConnectionPool(host="127.0.0.1", port=server.port, max_connections=2)
+        redis.BlockingConnectionPool.from_url(plain_url(server.port, 0), max_connections=2)
     ) as client:
         yield use
 

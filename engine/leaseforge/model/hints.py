@@ -24,7 +24,7 @@ CELERY_OPTIONS: Mapping[str, str] = {
     "task_id": "use id",
     "time_limit": "use timeout, with isolate=True of @task to kill the task",
 }
-CELERY_TASK_ATTRIBUTES: Mapping[str, str] = {
+FOREIGN_TASK_ATTRIBUTES: Mapping[str, str] = {
     "apply": "call the task itself, or use leaseforge.testing.run_task",
     "apply_async": "use using(delay=..., at=...).enqueue(...)",
     "delay": "use enqueue(...)",
@@ -42,6 +42,8 @@ CELERY_RESULT_ATTRIBUTES: Mapping[str, str] = {
     "revoke": "use default_client().cancel(job)",
     **dict.fromkeys(("ready", "state", "status"), "use default_client().job(job).state"),
 }
+_LOOKAHEAD_BYTES = 32
+"""Enough for a call, its inline caches and the next instruction."""
 
 
 def similar_name(name: str, known: Iterable[str]) -> str | None:
@@ -58,8 +60,10 @@ def refuse_await(method: FrameType) -> None:
     caller = method.f_back
     if caller is None or not caller.f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR):
         return
-    following = (opcode for opcode in caller.f_code.co_code[caller.f_lasti + 2 :: 2] if opcode != dis.opmap["CACHE"])
-    if next(following, None) == dis.opmap["GET_AWAITABLE"]:
+    current, *rest = caller.f_code.co_code[caller.f_lasti : caller.f_lasti + _LOOKAHEAD_BYTES : 2]
+    following = next((opcode for opcode in rest if opcode != dis.opmap["CACHE"]), None)
+    # In `await save(*map(task.enqueue, items))`, the awaited call runs the method while it collects its arguments.
+    if following == dis.opmap["GET_AWAITABLE"] and current != dis.opmap["CALL_FUNCTION_EX"]:
         name = method.f_code.co_name
         raise TypeError(f"{name}() blocks and cannot be awaited: use await a{name}(...)")
 

@@ -14,7 +14,7 @@ from uuid import UUID
 from leaseforge.core.queries.search_fields import check_search_fields, search_tags
 from leaseforge.model import compat
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.hints import CELERY_TASK_ATTRIBUTES, explain_missing_attributes
+from leaseforge.model.hints import FOREIGN_TASK_ATTRIBUTES, explain_missing_attributes
 from leaseforge.model.job_options import job_from_options
 from leaseforge.model.job_request import NO_PAYLOAD
 from leaseforge.model.jobs import JobOptions, NewJob, Options, Out
@@ -294,7 +294,7 @@ class Task(Generic[In, Out]):
         return self.codec.result_decoder()
 
 
-explain_missing_attributes(Task, CELERY_TASK_ATTRIBUTES)
+explain_missing_attributes(Task, FOREIGN_TASK_ATTRIBUTES)
 
 
 class FunctionTask(Task[Any, Out], Generic[P, Out]):

@@ -122,7 +122,7 @@ async def test_awaited_enqueue_names_the_fix_and_stores_nothing(redis_url: str) 
             with pytest.raises(TypeError, match=r"use await aenqueue\(...\)"):
                 await fetch.enqueue("a")
         with pytest.raises(TypeError, match="aenqueue"):
-            await store.using(delay=5).enqueue(*["a"])
+            await store.using(delay=5).enqueue("a")
         with pytest.raises(TypeError, match=r"use await aresult\(...\)"):
             await handle.result(timeout=1)
 
@@ -131,11 +131,15 @@ async def test_awaited_enqueue_names_the_fix_and_stores_nothing(redis_url: str) 
 
 @pytest.mark.anyio
 async def test_coroutine_may_call_enqueue_without_await(redis_url: str) -> None:
+    async def first(*values):
+        return values[0]
+
     with redirect_to(redis_url):
         jobs = [
             fetch.enqueue("a"),
             await asyncio.sleep(0, fetch.enqueue("b")),
             await asyncio.to_thread(fetch.enqueue, "c"),
+            await first(*map(fetch.enqueue, ["d"])),
         ]
 
         assert {job.id for job in default_client().jobs()} == {job.id for job in jobs}

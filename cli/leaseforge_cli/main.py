@@ -2,6 +2,7 @@
 
 import importlib
 import os
+import signal
 import sys
 import traceback
 from collections.abc import Sequence
@@ -108,6 +109,9 @@ _NO_ARGUMENTS: Any = getattr(click.exceptions, "NoArgsIsHelpError", ())
 
 def main(arguments: Sequence[str] | None = None) -> NoReturn:
     """Runs a command line and exits. Entry point of the `leaseforge` script."""
+    if os.getpid() == 1:
+        # A container's first process gets SIGTERM only if it has a handler. Commands set theirs after their imports.
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     try:
         result = leaseforge.main(args=arguments, prog_name="leaseforge", standalone_mode=False)
     except click.ClickException as error:

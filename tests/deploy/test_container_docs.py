@@ -17,7 +17,7 @@ pytestmark = pytest.mark.system
 PAGE = (ROOT / "docs" / "operations" / "containers.md").read_text("utf-8")
 DOCKER = """#!/bin/sh
 case "$1 $2" in
-"compose up" | "compose --profile") ;;
+"compose build" | "compose up" | "compose --profile") ;;
 *) echo "unexpected: $*" >&2; exit 1 ;;
 esac
 """

@@ -1,6 +1,11 @@
-"""MkDocs hook that ranks pages in the search."""
+"""MkDocs hooks that rank pages in the search, and fail the build if a public name has no description."""
+
+import logging
+import re
 
 from mkdocs.structure.pages import Page
+
+log = logging.getLogger("mkdocs.hooks")
 
 SEARCH = {
     "guides/tasks.md": {"boost": 8},
@@ -16,9 +21,18 @@ SEARCH = {
     "repository/": {"exclude": True},
 }
 """The search settings of the theme. The first prefix of a page's path counts."""
+EMPTY_DESCRIPTION = re.compile(r'<div class="doc doc-contents[^"]*">\s*</div>')
 
 
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
     """Puts guides first: a short member named `retry` would otherwise outrank the guide on retries."""
     page.meta["search"] = next((rank for path, rank in SEARCH.items() if page.file.src_uri.startswith(path)), {})
     return markdown
+
+
+def on_page_content(html: str, page: Page, **_: object) -> str:
+    """Warns of each member without a docstring. The strict build fails on a warning."""
+    for member in html.split('<div class="doc doc-object ')[1:]:
+        if EMPTY_DESCRIPTION.search(member) and (name := re.search(r'<h\d id="([^"]+)"', member)):
+            log.warning("%s: %s has no docstring", page.file.src_uri, name[1])
+    return html

@@ -72,8 +72,10 @@ class Task(Generic[In, Out]):
     ) -> None:
         self.function: Final = function
         self.name: Final[str] = to_plain(name)
+        """The type of the task's jobs."""
         self.options: Final = options
         self.queue: Final[str] = to_plain(queue)
+        """The queue of its jobs, unless a job names another."""
         self.priority: Final[int] = to_plain(priority)
         self.key: Final = key
         self.key_limit: Final = key_limit

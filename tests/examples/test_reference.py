@@ -37,7 +37,11 @@ def test_step_rules(client, capsys):
 
     ended = {name: client.job(job) for name, job in jobs.items()}
     assert {name: job.reason for name, job in ended.items() if job.state != "completed"} == {"uses_result": "bad_step"}
-    assert (lowest.result(), jobs["quote"].result(), jobs["ship"].result()) == (4, "yesterday's", "gave up")
+    assert (lowest.result(timeout=5), jobs["quote"].result(timeout=5), jobs["ship"].result(timeout=5)) == (
+        4,
+        "yesterday's",
+        "gave up",
+    )
     assert ended["ship"].attempts == 3
     printed = [line for line in capsys.readouterr().out.splitlines() if line in ("leaving", "released")]
     assert printed == ["leaving", "leaving", "released"]
@@ -61,7 +65,7 @@ def test_table_of_changed_lists(client, later_list, expected):
     job = parent.enqueue()
     Worker([parent, echo]).run_until_idle()
 
-    assert (client.job(job).reason or job.result()) == expected
+    assert (client.job(job).reason or job.result(timeout=5)) == expected
 
 
 def test_late_write_of_the_guarantees_is_refused():

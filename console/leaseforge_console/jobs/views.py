@@ -82,12 +82,14 @@ class JobList:
     def tabs(self) -> list[Tab]:
         """The tabs keep all filters except the state."""
         rest, by_state = self.query.without("state"), self.counts.by_state
+        shifts: dict[tuple[JobState, ...], int] = {
+            (JobState.READY,): self.claimed_ahead,
+            (JobState.RUNNING,): -self.claimed_ahead,
+        }
 
         def tab(label: str, query: JobQuery) -> Tab:
             count = None if by_state is None else sum(by_state.get(state, 0) for state in query.states)
-            ahead = {(JobState.READY,): self.claimed_ahead, (JobState.RUNNING,): -self.claimed_ahead}.get(
-                query.states, 0
-            )
+            ahead = shifts.get(query.states, 0)
             if self.held and count is not None and query.states in ((JobState.READY,), (JobState.SCHEDULED,)):
                 sign, change = ("", self.held) if JobState.READY in query.states else ("-", -self.held)
                 query, count = JobQuery((*query.terms, Term("state", "held", sign))), max(count + change, 0)

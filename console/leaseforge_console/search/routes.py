@@ -1,6 +1,5 @@
 """The global search: a page, and the options of the command palette (Ctrl K)."""
 
-from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -66,7 +65,7 @@ async def _search(ctx: RequestContext, text: str) -> list[Result]:
 
 async def _find_jobs(ctx: RequestContext, query: JobQuery, text: str) -> list[Result]:
     page = await ctx.reader.find_jobs(query, limit=_MAX_MATCHES)
-    results = await _job_results(ctx.reader, page.items)
+    results = [_job_result(job) for job in await ctx.reader.run(add_arguments(page.items))]
     if len(results) > 1 or page.next:
         count = "All jobs" if page.total is None else plural(page.total, "job")
         results.insert(0, Result(f"{count} matching {text}", "Jobs", jobs_path(query), "search"))
@@ -76,12 +75,12 @@ async def _find_jobs(ctx: RequestContext, query: JobQuery, text: str) -> list[Re
 async def _find_by_id_prefix(reader: Reader, prefix: str) -> list[Result]:
     """Prefixes have no index, so this checks one page of unfinished jobs and one of ended jobs."""
     if is_job_id(prefix):  # the search above covers only the queues of a limited user
-        return await _job_results(reader, (await reader.find_jobs(JobQuery().narrow(id=prefix))).items)
+        return [_job_result(job) for job in (await reader.find_jobs(JobQuery().narrow(id=prefix))).items]
     if not (short := SHORT_ID.fullmatch(prefix)):
         return []
     queries = [JobQuery().narrow(state=states) for states in (_UNFINISHED, ENDED)]
     pages = [await reader.find_jobs(query, limit=limits.MAX_PAGE) for query in queries]
-    return await _job_results(reader, [job for page in pages for job in page.items if job.id.startswith(short[1])])
+    return [_job_result(job) for page in pages for job in page.items if job.id.startswith(short[1])]
 
 
 async def _find_types(ctx: RequestContext, prefix: str) -> list[Result]:
@@ -90,10 +89,8 @@ async def _find_types(ctx: RequestContext, prefix: str) -> list[Result]:
     return [Result(name, "Job type", jobs_path(JobQuery().narrow(type=name)), "jobs") for name in names]
 
 
-async def _job_results(reader: Reader, jobs: Sequence[Job]) -> list[Result]:
-    return [
-        Result(job.type, "Job", f"/jobs/{job.id}", "jobs", job=job) for job in await reader.run(add_arguments(jobs))
-    ]
+def _job_result(job: Job) -> Result:
+    return Result(job.type, "Job", f"/jobs/{job.id}", "jobs", job=job)
 
 
 routes = [show_search, list_options]

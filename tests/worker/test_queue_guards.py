@@ -1,6 +1,7 @@
 """In a guarded queue, a worker runs only the tasks that belong there."""
 
 import pytest
+from structlog.testing import capture_logs
 
 from leaseforge import Client, JobFailed, Steps, Worker, named_job, task
 from leaseforge.model.errors import SettingsError
@@ -44,6 +45,19 @@ async def test_task_runs_where_it_is_declared_or_allowed(running, guards, job_ty
     settlement = await runner.settlement(job_type, queue=queue)
 
     assert (settlement.permanent, settlement.error_kind) == (("", "") if may_run else ("wrong_queue",) * 2)
+
+
+def test_worker_warns_of_guards_that_may_be_misspelled(redis_url):
+    guards = "mail,pay*,shop.*=render,bulk=send,mial,mail=rendr,refund,mial=send"
+
+    with (
+        capture_logs() as lines,
+        Worker([send, refund, render], redis_url=redis_url, queues="mail,bulk", guarded_queues=guards) as worker,
+    ):
+        worker.run_until_idle()
+
+    warned = [line["guard"] for line in lines if line["event"] == "guard_unknown"]
+    assert warned == ["mial", "mail=rendr", "refund", "mial=send"]
 
 
 def test_refused_job_is_dead_at_once_also_as_a_child_and_after_a_retry(redis_url):

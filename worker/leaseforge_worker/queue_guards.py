@@ -4,9 +4,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
+import structlog
+
 from leaseforge.model.limits import MAX_QUEUES, MAX_TYPE_BYTES
 from leaseforge.model.validation import name_problems, queue_name_problem
+from leaseforge.observability import log_events
 from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.registry import Registry
+
+log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,3 +49,16 @@ def may_run(guards: Sequence[QueueGuard], task: AnyTask, queue: str) -> bool:
         return True
     allowed = [guard.job_type for guard in guards if fnmatchcase(queue, guard.pattern)]
     return not allowed or task.name in allowed
+
+
+def warn_of_unknown_names(guards: Sequence[QueueGuard], tasks: Registry, queues: Sequence[str]) -> None:
+    """Logs each guard that may be misspelled. `queues` are those that the worker names."""
+    known = {*queues, *(task.queue for task in tasks)}
+    for guard in guards:
+        # A prefix that allows a task is meant for queues that no task declares.
+        is_for_new_queues = guard.job_type and guard.pattern.endswith("*")
+        if guard.job_type and guard.job_type not in tasks:
+            log.warning(log_events.GUARD_UNKNOWN, guard=str(guard), advice="the worker has no task of this name")
+        elif not is_for_new_queues and not any(fnmatchcase(queue, guard.pattern) for queue in known):
+            advice = "no task declares this queue, and the worker does not name it: check the spelling"
+            log.warning(log_events.GUARD_UNKNOWN, guard=str(guard), advice=advice)

@@ -16,7 +16,7 @@ from tests.support import unavailable
 
 ACCOUNT = "leaseforge-images"
 _PROXIES = ("http_proxy", "https_proxy", "no_proxy")
-PROGRAMS = ("buildah", "mmdebstrap", "newuidmap", "unshare", "setpriv")
+PROGRAMS = ("buildah", "catatonit", "mmdebstrap", "newuidmap", "podman", "runc", "unshare", "setpriv")
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from tests.support.programs import find_program, require_system_mark
 COMPOSE = Path(__file__).parents[2] / "deploy" / "compose"
 
 
-def _compose_command() -> Sequence[str]:
+def compose_command() -> Sequence[str]:
     """Returns the command that runs Docker Compose: Docker's plugin, or the program alone."""
     require_system_mark("Docker Compose")
     plugin = ["docker", "compose"]
@@ -32,7 +32,7 @@ def read(
     # Not the caller's variables, but the home and path it needs to run.
     own = {name: os.environ[name] for name in ("HOME", "PATH") if name in os.environ}
     chosen = [option for file in files for option in ("--file", str(file))]
-    argv = [*_compose_command(), *chosen, "--env-file", os.devnull, "--profile", "*", "config", "--format", "json"]
+    argv = [*compose_command(), *chosen, "--env-file", os.devnull, "--profile", "*", "config", "--format", "json"]
     ended = subprocess.run(argv, env=own | dict(environ or {}), capture_output=True, text=True, timeout=60, check=False)
     assert ended.returncode == 0, ended.stderr
     assert "is not set" not in ended.stderr, ended.stderr

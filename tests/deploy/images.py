@@ -39,42 +39,45 @@ exec setpriv --no-new-privs chroot --userspec=10001:10001 --groups= "$tree" "$@"
 class Images:
     """A store of images in a folder of its own, and one base: a Debian with nothing but Python."""
 
-    def __init__(self, builder: Builder, folder: Path) -> None:
+    def __init__(self, builder: Builder, folder: Path, *, driver: str = "vfs") -> None:
         self.builder = builder
         self._folder = folder
         folder.chmod(0o755)
-        self._home = self.new_folder("home")
-        os.chown(self._home, self.builder.uid, self.builder.gid)
-        self._buildah = ["buildah", "--root", str(self._home / "store"), "--runroot", str(self._home / "run")]
-        self._buildah += ["--storage-driver", "vfs"]
-        self._context = folder / "context"
+        self.home = self.new_folder("home")
+        os.chown(self.home, self.builder.uid, self.builder.gid)
+        self.store_options = [f"--root={self.home}/store", f"--runroot={self.home}/run", f"--storage-driver={driver}"]
+        self._buildah = ["buildah", *self.store_options]
+        self.context = folder / "context"
         self._trees: dict[str, Path] = {}
 
     def prepare(self) -> None:
         """Makes the base, and a copy of the sources with every wheel in it."""
-        base = self._home / "base.tar"
+        self.make_base(BASE, "--include=python3,python3-venv,ca-certificates")
+        ignored = shutil.ignore_patterns(".*", "__pycache__", "*.whl", "screenshots", "results")
+        for name in ("engine", "auth", "control", "api", "console", "worker", "cli", "templates", "static", "deploy"):
+            shutil.copytree(ROOT / name, self.context / name, ignore=ignored)
+        for name in ("LICENSE", "README.md", "pyproject.toml", ".dockerignore"):
+            shutil.copy(ROOT / name, self.context)
+        self._fetch_wheels()
+        _run("chmod", "--recursive", "a+rX", self.context)
+
+    def make_base(self, name: str, *options: str) -> None:
+        """Makes an image of Debian, with these options of mmdebstrap."""
+        base = self.home / "base.tar"
         mode = "unshare" if self.builder.is_rootless else "root"
-        packages = "--include=python3,python3-venv,ca-certificates"
         # The nodes of /dev are for root alone to make; a container gets its own.
-        own = ["mmdebstrap", f"--mode={mode}", "--variant=minbase", packages, "--skip=output/dev"]
-        _run(*self.builder.command(*own, "--quiet", "bookworm", base, home=self._home))
+        own = ["mmdebstrap", f"--mode={mode}", "--variant=minbase", *options, "--skip=output/dev"]
+        _run(*self.builder.command(*own, "--quiet", "bookworm", base, home=self.home))
         container = self._call("from", "scratch")
         self._call("add", "--quiet", container, str(base), "/")
         self._call("config", "--env", "PATH=/usr/local/bin:/usr/bin:/bin", container)
-        self._call("commit", "--quiet", container, BASE)
+        self._call("commit", "--quiet", container, name)
         self._call("rm", container)
         base.unlink()
-        ignored = shutil.ignore_patterns(".*", "__pycache__", "*.whl", "screenshots", "results")
-        for name in ("engine", "auth", "control", "api", "console", "worker", "cli", "templates", "static", "deploy"):
-            shutil.copytree(ROOT / name, self._context / name, ignore=ignored)
-        for name in ("LICENSE", "README.md", "pyproject.toml", ".dockerignore"):
-            shutil.copy(ROOT / name, self._context)
-        self._fetch_wheels()
-        _run("chmod", "--recursive", "a+rX", self._context)
 
     def close(self) -> None:
         """Removes it all; what the builder's namespace owns is removed from inside."""
-        _run(*self.builder.inside("rm", "-rf", self._home / "store", self._home / "run", home=self._home))
+        _run(*self.builder.inside("rm", "-rf", self.home / "store", self.home / "run", home=self.home))
         shutil.rmtree(self._folder)
 
     def new_folder(self, name: str) -> Path:
@@ -86,11 +89,13 @@ class Images:
 
     def _fetch_wheels(self) -> None:
         """Downloads what the locks name for the base's Python, which is not the one that runs the tests."""
-        found = self.run(BASE, ["python3", "-c", "import sys; print('%d.%d.%d' % sys.version_info[:3])"])
-        major, minor, patch = found.stdout.strip().split(".")
+        container = self._call("from", "--pull-never", BASE)
+        found = self._call("run", "--isolation=chroot", container, "python3", "--version")
+        self._call("rm", container)
+        major, minor, patch = found.removeprefix("Python ").split(".")
         locks = [part for name in ("build", "server", "worker") for part in ("-r", str(LOCKS / f"{name}.lock"))]
         pip = [sys.executable, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--no-deps"]
-        pip += ["--only-binary", ":all:", "--dest", str(self._context / "deploy/docker/wheelhouse")]
+        pip += ["--only-binary", ":all:", "--dest", str(self.context / "deploy/docker/wheelhouse")]
         _run(*pip, "--require-hashes", *locks)
         assert (int(major), int(minor)) == sys.version_info[:2], "run this with the Python of Debian's release"
         if (int(major), int(minor), int(patch)) < (3, 11, 3):
@@ -106,13 +111,13 @@ class Images:
         name = f"localhost/leaseforge-{target}:test"
         argv = ["bud", "--quiet", "--isolation", "chroot", "--pull-never", "--format", "docker", *given]
         target_option = [] if file else ["--target", target]
-        file = file or self._context / "deploy/docker/Dockerfile"
-        self._call(*argv, "--file", str(file), *target_option, "--tag", name, str(context or self._context))
+        file = file or self.context / "deploy/docker/Dockerfile"
+        self._call(*argv, "--file", str(file), *target_option, "--tag", name, str(context or self.context))
         return name
 
     def as_builder(self, *argv: str) -> str:
         """What a command prints that runs as whoever builds."""
-        return _run(*self.builder.command(*argv, home=self._home))
+        return _run(*self.builder.command(*argv, home=self.home))
 
     def configuration(self, image: str) -> dict[str, Any]:
         """What Docker would know of it: user, environment, command, labels."""
@@ -131,7 +136,7 @@ class Images:
         """Its root file system."""
         if image not in self._trees:
             container = self._call("from", "--pull-never", image)
-            mounting = self.builder.inside(*self._buildah, "mount", container, home=self._home)
+            mounting = self.builder.inside(*self._buildah, "mount", container, home=self.home)
             # What is mounted is a folder of the store, which stays.
             self._trees[image] = Path(_run(*mounting).strip())
         return self._trees[image]
@@ -146,7 +151,7 @@ class Images:
         pairs = [str(part) for pair in mounts.items() for part in pair]
         variables = [f"{name}={value}" for name, value in environ.items()]
         argv = ["sh", "-c", _ENTER, "sh", str(self.tree(image)), *pairs, "--", *begin, *variables, *command]
-        return self.builder.inside(*argv, home=self._home)
+        return self.builder.inside(*argv, home=self.home)
 
     def run(self, image: str, command: Sequence[str], **environ: str) -> subprocess.CompletedProcess[str]:
         argv = self.argv(image, command, environ, {})

@@ -142,7 +142,7 @@ async def _render_new(
 async def create_operation(ctx: Ctx, bulk_wakeup: NamedDependency[WakeupEvent]) -> Response[Any]:
     """Counts the selected jobs and opens the confirmation. It changes no job.
 
-    One ticked job gets the dialog of its own action.
+    A single selected job gets that job's dialog.
     """
     form = await ctx.form()
     request = forms.read_request(form, ctx.user)

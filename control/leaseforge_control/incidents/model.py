@@ -160,7 +160,7 @@ class IncidentRecord:
 
     @property
     def is_known(self) -> bool:
-        """Whether the mark applies now. It does not while jobs of a failing type die, or one worker fails them."""
+        """True if the mark applies now. It does not while jobs of a failing type die, or one worker fails them."""
         return bool(self.known_by and (self.incident.can_be_known or self.cleared_at))
 
     @property

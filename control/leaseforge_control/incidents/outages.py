@@ -72,7 +72,7 @@ def find_failing_types(snapshot: Snapshot, groups: Sequence[ErrorGroup]) -> Plan
                 searches += 1
                 outage = yield from _search_unfinished(*key, counts, outage)
             died = 0 if outage.dead_before is None else counts[JobState.DEAD] - outage.dead_before
-            # Like any other failure with an old error, its dead jobs are no incident once the type works again.
+            # Like any other failure with an old error, its dead jobs open no incident once the type works again.
             is_over = snapshot.now - outage.last_at >= ERROR_WINDOW or attempts.completed > attempts.errors
             if outage.has_unfinished or (died and not is_over):
                 found[key] = FailingType(attempts, outage, counts[JobState.RETRYING], died)

@@ -1,4 +1,4 @@
-"""What an application does when its worker starts and stops: imports, warnings and signals."""
+"""Runs an application's imports, warnings and signals when its worker starts and stops."""
 
 import logging
 import os

@@ -72,7 +72,7 @@ def _translate_entry(app: "Celery", name: str, entry: Mapping[str, Any]) -> tupl
     if expires_ms:  # it counts from each run
         options["expires"] = None
     if _needs_call(app, entry):
-        # A base class may take options and arguments of its own, so only the queue is read here.
+        # A base class may take further options and arguments, so only the queue is read here.
         queue = app.find_queue(entry["task"], entry.get("args"), entry.get("kwargs"), options)
         job = leaseforge.named_job(_BEAT_TASK, {"name": name}, queue=queue)
     else:

@@ -180,6 +180,16 @@ async def test_earlier_dead_jobs_of_an_old_error_are_not_counted_and_do_not_keep
     assert await stored(store) is None
 
 
+async def test_jobs_that_die_at_once_of_an_old_error_open_it_without_history(store, redis_client):
+    await run_jobs(store, 1, **DOWN, max_attempts=1)
+    age_errors(redis_client)
+    forget_statistics(redis_client)
+
+    await run_jobs(store, 30, **DOWN, max_attempts=1)
+
+    assert (await stored(store)).incident.count == 30
+
+
 async def test_a_few_dead_jobs_do_not_hide_the_many_that_wait(store):
     await run_jobs(store, 30, **DOWN)
     await run_jobs(store, 1, **DOWN, max_attempts=1)

@@ -66,7 +66,7 @@ class TypeAttempts(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RecentAttempts(msgspec.Struct, frozen=True):
-    """A worker's attempts in the last five minutes. Snoozes and retries without an exception are no failures.
+    """A worker's attempts in the last five minutes. Snoozes and retries without an exception do not count.
 
     `types` has at most 50 entries, those with the most failures first. The totals include all types.
     """

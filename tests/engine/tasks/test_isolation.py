@@ -80,7 +80,7 @@ def test_limits_that_make_no_sense_are_refused(options: dict[str, Any], word: st
 def test_a_task_is_found_where_it_is_written(one: Any, attribute: str) -> None:
     [found] = Registry([one]).task_references()
 
-    assert found == TaskReference(one.name, ImportPath(HERE, attribute), None)
+    assert found == TaskReference(one.name, ImportPath(HERE, attribute), None, module=HERE)
     assert import_object(found.task) is one
 
 
@@ -93,7 +93,7 @@ def test_a_task_is_found_where_it_is_kept() -> None:
 def test_a_task_made_of_an_importable_function_is_found_by_that() -> None:
     [found] = Registry([task(name="made", isolate=True)(plain)]).task_references()
 
-    assert found == TaskReference("made", ImportPath(HERE, "plain"), None)
+    assert found == TaskReference("made", ImportPath(HERE, "plain"), None, module=HERE)
 
 
 def test_the_app_is_found_if_there_is_one() -> None:

@@ -254,8 +254,10 @@ class AttemptModel(QueueState):
             job.error_kind, job.error = truncate(settlement.error_kind, 60), truncate(settlement.error_message, 60)
             self._count("failed")
             self._count_type("failed", job.type)
+            self._count_type("errored", job.type)
         if settlement.outcome is Outcome.SNOOZE:
             self._count("snoozed")
+            self._count_type("waited", job.type)
         spent = 0 < settlement.max_attempts <= job.failures
         if settlement.outcome is Outcome.COMPLETE:
             self._end(settlement.id, "completed")

@@ -6,6 +6,7 @@ from leaseforge import Worker
 from leaseforge.celery import Celery
 from leaseforge.client.default import redirect_to
 from tests.engine.celery.support import isolated_adapter
+from tests.support.secure_redis import secure_url
 
 
 @pytest.mark.parametrize(("limit", "attempts"), [(None, "4 (task default)"), (9, "10")])
@@ -18,7 +19,7 @@ async def test_page_shows_the_limit_of_retries_and_the_error_inside_the_retry(op
             raise self.retry(exc=ConnectionError("provider is down"), max_retries=limit)
 
         result = charge.delay()
-        Worker([app]).run_until_idle()
+        Worker([app], redis_url=secure_url(redis_url, "worker")).run_until_idle()
 
     text = await operator.text(f"/console/jobs/{result.id}")
 

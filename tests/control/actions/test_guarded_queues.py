@@ -11,6 +11,7 @@ from leaseforge_worker.queue_guards import parse_guards
 from tests.api.grpc.conftest import as_metadata, gateway
 from tests.console.conftest import _clean, operator, stranger, visit  # noqa: F401 - fixtures
 from tests.control.actions.limited import create_token
+from tests.support.secure_redis import secure_url
 from tests.worker.workers import a_worker, all_ended
 
 
@@ -22,7 +23,9 @@ async def test_the_task_of_another_queue_does_not_run(operator, store, redis_url
         refunds.append(1)
 
     token, job = await create_token(store, ["mail"]), {"type": "refund", "queue": "mail"}
-    async with a_worker(redis_url, refund, queues="mail,payments", guarded_queues=parse_guards("mail")):
+    async with a_worker(
+        secure_url(redis_url, "worker"), refund, queues="mail,payments", guarded_queues=parse_guards("mail")
+    ):
         assert (await operator.client.post("/api/jobs", json=job, headers=token)).status_code == 201
         async with gateway(store) as address, grpc.aio.insecure_channel(address) as channel:
             request = EnqueueTaskRequest(task_type="refund", payload=b"{}", queue="mail")

@@ -22,6 +22,7 @@ from leaseforge_control.live.snapshot_cache import read_snapshot
 from tests.api.support import evaluate_incidents
 from tests.control.incidents.attempts import DOWN, run_jobs, run_retries, start_retries
 from tests.support import eventually
+from tests.support.secure_redis import secure_url
 from tests.worker.workers import a_worker
 
 RULE = AlertRule("on-call", "Slack", b"", AlertFilter())
@@ -332,7 +333,9 @@ async def test_only_errors_of_a_real_worker_open_an_incident(store, redis_url, l
         errors = 0 if load in (poll, celery_poll) else queue.totals.get("failed", 0)
         return left == (25 if load is limited else 0) and reported == [(queue.totals.get("completed", 0), errors)]
 
-    async with a_worker(redis_url, celery, poll, snooze, flaky, flaky_workflow, limited, down, lease_s=1.0):
+    async with a_worker(
+        secure_url(redis_url, "worker"), celery, poll, snooze, flaky, flaky_workflow, limited, down, lease_s=1.0
+    ):
         await eventually(has_reported, within_s=30)
         monitor = IncidentMonitor(store, ttl_s=0, journal_error=str, failovers=None)
         incidents = (await monitor.check(await read_snapshot(store))).incidents

@@ -12,6 +12,7 @@ import pytest
 
 from leaseforge import AsyncClient, JobNotFound, JobState, UniqueKeyTaken
 from leaseforge.core.transitions import children, follow_ups
+from leaseforge.store.scripts import SCRIPTS
 from leaseforge_worker.loops import follow_up_forwarder, sweeper
 from tests.support.audit import audit_all
 from tests.support.proxy import proxied
@@ -52,7 +53,9 @@ def lossy_url(redis_url, monkeypatch, chance):
 
     monkeypatch.setattr(follow_ups, "receive_replies_call", receive_some)
     with proxied(redis_url) as (proxy, url):
-        proxy.loses = lambda request: b"EVALSHA" in request and losses.random() < 0.005
+        # A worker that loses the reply of its start check exits, by design.
+        start_check = SCRIPTS.load("layout_version").sha.encode()
+        proxy.loses = lambda request: b"EVALSHA" in request and start_check not in request and losses.random() < 0.005
         yield url
 
 

@@ -65,15 +65,15 @@ class LimitChanges(TypedDict, total=False):
     rate: float | None
     """The starts per second of the queue."""
     burst: int | None
-    """How many starts an idle queue can save up. Default: a tenth of the rate."""
+    """The number of starts that an idle queue can save up. Default: a tenth of the rate."""
     keep: int | None
-    """How many completed jobs the queue keeps, and how many cancelled ones."""
+    """The number of completed jobs that the queue keeps. The same limit applies to cancelled jobs."""
     keep_for: Seconds | None
-    """How long it keeps them."""
+    """The time for which the queue keeps these jobs."""
     dead_keep: int | None
-    """How many dead jobs the queue keeps."""
+    """The number of dead jobs that the queue keeps."""
     dead_keep_for: Seconds | None
-    """How long it keeps them."""
+    """The time for which the queue keeps these jobs."""
     stuck_after: Seconds | None
     """A job that runs longer opens an incident. It is not stopped."""
 

@@ -70,7 +70,7 @@ class FieldProblem:
     field: str
     """The name of the argument or option."""
     message: str
-    """What is wrong with its value."""
+    """The problem with its value."""
 
 
 class BadInput(LeaseforgeError):

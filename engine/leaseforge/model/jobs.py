@@ -163,7 +163,7 @@ class Job:
     priority: int
     """Higher runs first."""
     attempts: int
-    """How often a worker has claimed it. A replay does not reset this number."""
+    """The number of times that a worker has claimed it. A replay does not reset it."""
     attempts_base: int
     """The value of `attempts` at the last replay."""
     failures: int
@@ -239,7 +239,7 @@ class Job:
     cancel_requested: bool = False
     """True if it was cancelled while it ran. It stays `running` until its task stops."""
     progress: "Progress | None" = None
-    """What its task last reported with `ctx.progress`."""
+    """The progress that its task last reported with `ctx.progress`."""
     group: str | None = None
     """For a dead job: the key of its error group."""
     is_in_journal: bool = False

@@ -17,9 +17,16 @@ document.addEventListener("securitypolicyviolation", (e) => {
   window.__violations.push(`${e.violatedDirective}: ${e.blockedURI || e.sourceFile} ${e.sample}`);
 });
 """
-_OVERFLOWING = """[...document.querySelectorAll("html, main .panel")]
-  .filter((box) => box.scrollWidth > box.clientWidth + 1 && getComputedStyle(box).overflowX !== "auto")
-  .map((box) => box.id || box.ariaLabel || box.localName)"""
+# Chromium does not lay out a closed <details>, so its boxes can keep the size of an earlier window. Open it to measure.
+_MEASURE = """() => {
+  const folds = document.querySelectorAll("details.fold:not([open])");
+  folds.forEach((fold) => (fold.open = true));
+  const overflowing = [...document.querySelectorAll("html, main .panel")]
+    .filter((box) => box.scrollWidth > box.clientWidth + 1 && getComputedStyle(box).overflowX !== "auto")
+    .map((box) => box.id || box.ariaLabel || box.localName);
+  folds.forEach((fold) => (fold.open = false));
+  return [innerWidth, overflowing, window.__violations.splice(0)];
+}"""
 
 
 class Watch:
@@ -68,21 +75,22 @@ class Watch:
         """Checks accessibility on a laptop, contrast and sizes on a dark phone, and the layout up to 4k."""
         self.page.evaluate(_AXE)
         self._check_access("light", {"type": "tag", "values": _RULES})
-        self._check_layout()
+        self.check_layout()
         for width in (3840, 768, 360):
             self.page.set_viewport_size({"width": width, "height": 740})
-            self._check_layout()
+            self.check_layout()
         self._check_access("dark", {"type": "rule", "values": ["color-contrast", "target-size"]})
         self.page.set_viewport_size({"width": 1280, "height": 900})
 
     def check_rules(self) -> None:
         """Checks CSP and layout, and fails on any problem so far."""
         if self._scripted:
-            self._check_layout()
+            self.check_layout()
         assert not self.problems, "\n".join(self.problems)
 
-    def _check_layout(self) -> None:
-        width, boxes, violations = self.page.evaluate(f"[innerWidth, {_OVERFLOWING}, window.__violations.splice(0)]")
+    def check_layout(self) -> None:
+        """Notes boxes that overflow, also in closed folds, and CSP violations."""
+        width, boxes, violations = self.page.evaluate(_MEASURE)
         self.problems += [f"{self.page.url}: {box} overflows at {width} px" for box in boxes]
         self.problems += [f"CSP: {violation}" for violation in violations]
 

@@ -89,6 +89,15 @@ async def test_every_page_of_a_failing_type_has_its_error_its_count_and_run_now(
     assert "charge is failing: 30 jobs wait to retry" in await viewer.text("/console/queues")
 
 
+async def test_the_list_of_queues_counts_the_other_failing_types(viewer, store, app):
+    for job_type in ("charge", "refund", "payout"):
+        await run_jobs(store, 30, **DOWN, type=job_type)
+    await evaluate_incidents(store)
+    app.state.live.refresh()
+
+    assert "is failing: 30 jobs wait to retry 2 more incidents" in await viewer.text("/console/queues")
+
+
 async def test_incidents_offers_the_retry_of_dead_jobs(operator, store):
     await run_jobs(store, 3, **DOWN, max_attempts=1)
     await evaluate_incidents(store)

@@ -12,6 +12,7 @@ from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.reconcile import reconcile
 from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.retry_policy import Retry, revision_of
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.engine.features.journal.copies import Backup, copy_all
@@ -67,6 +68,23 @@ async def test_after_flushall_every_unfinished_job_runs_once_and_no_ended_one_ag
     assert result.restored == len(unfinished)
     assert run_all(live_queue) == Counter(unfinished)
     assert not ended & {job.id for state in JobState for job in live_queue.jobs(state)}
+
+
+@pytest.mark.parametrize("page", [2, "x" * 100_000], ids=["small", "large"])
+async def test_a_job_comes_back_with_the_payload_and_the_priority_that_its_retry_gave_it(
+    journal_dsn: str, store: Store, live_queue: LiveQueue, page: object
+) -> None:
+    job_id, revision = live_queue.add(payload=b'{"page":1}'), revision_of(Retry(payload={"page": page}, priority=3))
+    claim = live_queue.claim_one()
+    await copy_all(store, journal_dsn)
+    live_queue.settle(claim, Outcome.FAIL, error_kind="Retry", delay_ms=60_000, revision=revision)
+    await copy_all(store, journal_dsn)
+    live_queue.raw.flushdb()
+
+    await reconcile(store, journal_dsn)
+
+    job = live_queue.job(job_id)
+    assert (job.state, job.payload, job.priority) == (JobState.RETRYING, revision.payload, 3)
 
 
 async def test_attempts_failures_and_content_of_a_restored_job_are_kept(

@@ -64,8 +64,9 @@ MAX_SEARCHED = 5000
 """Jobs that a search without an index reads for one page."""
 
 MAX_WORKERS = 1000
-FAILURE_WINDOW_S = 300  # in which workers and incidents count recent attempts
 """Workers that are included in totals."""
+FAILURE_WINDOW_S = 300
+"""The time in which workers and incidents count recent attempts."""
 
 MAX_BULK = 1000
 MAX_BULK_BYTES = 16 * 1024 * 1024

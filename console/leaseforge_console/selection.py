@@ -22,7 +22,7 @@ Row = TypeVar("Row")
 
 
 def query_form(ctx: RequestContext) -> FormData:
-    """The fields that a selection bar has sent."""
+    """The fields in the address, as a selection bar sends them."""
     return FormData(list(ctx.request.query_params.multi_items()))
 
 

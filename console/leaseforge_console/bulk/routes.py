@@ -35,6 +35,7 @@ from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
+from leaseforge_console.selection import query_form
 from leaseforge_console.tables import offset_pager
 from leaseforge_control.actions import bulk as actions
 from leaseforge_control.actions import catalog
@@ -222,7 +223,7 @@ async def confirm_run(
         return ctx.redirect(_page_of(operation_id))
     if not is_recount:
         return await _render_run(ctx, view, None, {})
-    response = await _render_run(ctx, view, FormData(list(ctx.request.query_params.multi_items())), {})
+    response = await _render_run(ctx, view, query_form(ctx), {})
     response.headers.update(htmx.dialog_headers())
     return response
 

@@ -23,7 +23,7 @@ from leaseforge_console.flash import Flash
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
-from leaseforge_console.selection import act_on_each
+from leaseforge_console.selection import act_on_each, query_form
 from leaseforge_console.steps.signals import describe_field, expected_type, read_signal
 from leaseforge_console.waits.views import KINDS, read_listed_waits
 from leaseforge_control.actions import catalog, jobs, steps
@@ -55,7 +55,7 @@ _CHANGED = (InvalidTransition, JobNotFound, SignalConflict, SignalTooLate, StepN
 @get("/waits/confirm", **permission(Permission.JOBS_READ))
 async def confirm(ctx: Ctx) -> Response[Any]:
     """Shows the selected waits that `action` applies to. Each `wait` is a job's id and a step's number: `<id>.2`."""
-    form = FormData(list(ctx.request.query_params.multi_items()))
+    form = query_form(ctx)
     if (verb := form.text("action")) not in ANSWERS:
         raise BadInput([FieldProblem("action", f"must be one of {', '.join(ANSWERS)}")])
     waits, selected = await _read_selection(ctx, form, verb)

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import ctypes
 import json
+import operator
 import os
 import re
 import signal
@@ -223,6 +224,13 @@ def deaf(ctx: Context, payload: str) -> None:
     """Does not listen."""
     _note(payload, str(os.getpid()))
     time.sleep(600)
+
+
+@task(isolate=True)
+def misses_a_signal(ctx: Context, payload: str) -> None:
+    """Sleeps as if the worker's signal had come just before the system call: no bytecode runs between the two."""
+    _note(payload, str(os.getpid()))
+    list(map(operator.call, [signal.sigwaitinfo, time.sleep], [{signal.SIGURG}, 600]))
 
 
 @task(isolate=True)

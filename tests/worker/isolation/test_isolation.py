@@ -258,13 +258,18 @@ async def test_a_handler_that_listens_is_told_to_end_and_keeps_its_process(
 
 @pytest.mark.parametrize(
     ("name", "title"),
-    [("deaf", "Child process (most"), ("holds_the_interpreter", "Child process, holding the GIL (most")],
+    [
+        ("deaf", "Child process (most"),
+        ("misses_a_signal", "Child process (most"),
+        ("holds_the_interpreter", "Child process, holding the GIL (most"),
+    ],
 )
 @pytest.mark.slow
 async def test_one_that_does_not_listen_shows_its_stack_and_is_interrupted_or_killed(
     running: Run, tmp_path: Path, name: str, title: str
 ) -> None:
-    runner = running(tasks.deaf, tasks.holds_the_interpreter)
+    runner = running(tasks.deaf, tasks.misses_a_signal, tasks.holds_the_interpreter)
+    must_be_killed = name == "holds_the_interpreter"
     job = runner.start(name, quoted(tmp_path / "began"), options=Options(timeout_ms=60_000))
     [pid] = await noted(tmp_path / "began")
     await eventually(lambda: job.started_at > 0)
@@ -277,13 +282,13 @@ async def test_one_that_does_not_listen_shows_its_stack_and_is_interrupted_or_ki
     await runner.expire(job)
     assert (job.stopping.reason, job.ended) == (Stop.TIMEOUT, False)
     await runner.expire(job)
-    if name != "deaf":
+    if must_be_killed:
         await runner.expire(job)
     settlement = await runner.end(job)
 
     assert settlement is not None
     assert (settlement.error_kind, settlement.timed_out) == ("timeout", True)
-    assert ("Interrupted: the task ran longer than its timeout" in settlement.traceback) == (name == "deaf")
+    assert ("Interrupted: the task ran longer than its timeout" not in settlement.traceback) == must_be_killed
     await eventually(lambda: not is_alive(pid))
     assert (runner.attempts.stopper.abandoned, runner.slots_exhausted, runner.attempts.child_processes) == (0, 0, 0)
 

@@ -258,6 +258,7 @@ class ChildProgram:
                 if not selector.select(wait_s):
                     if run is not None:
                         run.send_progress()
+                        run.wake_if_interrupted()
                     continue
                 for body in self._frames.feed(self._read()):
                     self._handle(decode_to_child(body))

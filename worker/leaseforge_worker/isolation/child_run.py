@@ -17,7 +17,7 @@ from leaseforge_worker.jobs.buffers import FollowUps, ProgressBuffer
 from leaseforge_worker.jobs.job import Stop
 from leaseforge_worker.jobs.steps import create_step_runner
 from leaseforge_worker.runtime import forks, stacks
-from leaseforge_worker.runtime.interrupts import deliver_pending, interrupt_thread
+from leaseforge_worker.runtime.interrupts import deliver_pending, interrupt_thread, wake_thread
 
 SEND_EVERY_S = 0.1
 """Shortest time between two progress messages, so that a handler that reports often does not keep its worker busy."""
@@ -165,6 +165,11 @@ class ChildRun:
             elif self._thread_id:
                 interrupt_thread(self._thread_id, reason)
         forks.flush_output()  # the process may be killed next
+
+    def wake_if_interrupted(self) -> None:
+        """Wakes an interrupted handler again, in case it has missed the signal. It gets no second exception."""
+        if self.interrupted:
+            wake_thread(self._thread_id)
 
     def format_stack(self) -> str:
         """Returns where the handler is, or '' if it does not run."""

@@ -47,10 +47,11 @@ def program(tmp_path):
     program.end()
 
 
-async def time_out(running, function, has_started):
+async def time_out(running, function, has_started, *, inside="<lambda>"):
+    """Times a task out once it has started and is in the function named `inside`."""
     runner = running(task(name="works", timeout=60)(lambda: function()))
     job = runner.start("works")
-    await eventually(has_started)
+    await eventually(lambda: has_started() and f", in {inside}\n" in runner.attempts.format_stack(job))
     for _deadline in ("timeout", "interruption"):
         await runner.expire(job)
     return partial(runner.end, job)
@@ -114,7 +115,8 @@ async def test_other_waits_for_a_program_go_on_to_their_end(running, program, co
         checked.append(frame.f_code.co_name == "_wait" and offset)
 
     monkeypatch.setattr(safe_interrupts, "_raise_if_safe", count_and_check)
-    end = await time_out(running, lambda: code(program.command), program.has_started)
+    # The program can start before `Popen` returns, and the call of `wait` in own code is a safe point.
+    end = await time_out(running, lambda: code(program.command), program.has_started, inside="_wait")
     await eventually(lambda: any(offset and checked.count(offset) > 2 for offset in set(checked)))
     assert program.is_running()
     program.end()

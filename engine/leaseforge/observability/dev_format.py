@@ -18,14 +18,16 @@ demo_types: set[str] = set()
 
 _ROUTINE_EVENTS = frozenset(
     {
+        log_events.BUFFER_GIVEN_BACK,
         log_events.CHILD_DIED,
+        log_events.CHILD_OUTCOMES_FOUND,
         log_events.SCHEDULE_FIRED,
         log_events.WORKER_DRAINING,
         log_events.WORKER_DRAINED,
         log_events.WORKER_STOPPED,
     }
 )
-"""The line of the job, or `leaseforge dev` itself, says the same."""
+"""They change nothing for the developer, or the line of the job or `leaseforge dev` itself says the same."""
 _LEVEL_COLORS = {"warning": "yellow", "error": "red", "critical": "red"}
 _MAX_NAMED_TASKS = 5
 _WIDTH_WITHOUT_TERMINAL = 500

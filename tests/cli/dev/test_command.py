@@ -355,7 +355,7 @@ def test_terminal_shows_only_the_login_and_own_jobs(development: Development, ha
             client.enqueue("generate_pdf")
         output = read_until("completed")
 
-    [line] = re.findall(r"^\d\d:.*", output, re.MULTILINE)
-    assert re.fullmatch(r"\d\d:\d\d:\d\d generate_pdf completed +<?[\d.]+ m?s", line)
+    lines = re.findall(r"^\d\d:.*", output, re.MULTILINE)
+    assert re.fullmatch(r"\d\d:\d\d:\d\d generate_pdf completed +<?[\d.]+ m?s", "\n".join(lines)), output
     assert "{" not in output
     assert schedules == ["shop-export"] * has_shop

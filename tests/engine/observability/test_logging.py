@@ -218,6 +218,8 @@ def test_dev_format_wraps_our_warnings_and_hides_routine_and_demo_jobs(
     log = structlog.get_logger("leaseforge_worker.job_runner")
 
     log.info(log_events.WORKER_DRAINING)
+    log.info(log_events.BUFFER_GIVEN_BACK, jobs=1, waited_s=0.6)
+    log.info(log_events.CHILD_OUTCOMES_FOUND, queue="default", jobs=1)
     log.warning(log_events.JOB_FENCED, job_id="j1", type="echo")
     log.warning(log_events.ATTEMPT_ABANDONED, job_id="j2", type="charge", reason="timeout")
 

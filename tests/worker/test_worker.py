@@ -196,7 +196,8 @@ async def test_fast_jobs_do_not_stay_with_a_worker_whose_slots_are_all_taken_by_
         await gate.wait()
 
     await enqueue(store, *many("echo", 3000, 1), *many("slow", 2), *many("echo", 300, 1))
-    async with a_worker(redis_url, slow, *DEMO, concurrency=2) as worker:
+    # The lease sets the timeout of a call. A call that is sent again changes the order of jobs.
+    async with a_worker(redis_url, slow, *DEMO, concurrency=2, lease_s=15.0) as worker:
         await eventually(lambda: worker.meters.settled.get("completed") == 3000, within_s=30)
         await running(store, 2)
         assert await counts(store) == {"completed": 3000, "running": 2, "ready": 300}

@@ -27,7 +27,7 @@ import os, signal, socket, sys
 parent = socket.socket(fileno=int(sys.argv[1]))
 lives = os.open("lives", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 os.write(lives, b".")
-life = os.fstat(lives).st_size
+life = os.lseek(lives, 0, os.SEEK_CUR)
 
 def began():
     parent.sendall(b".")

@@ -5,6 +5,7 @@ import json
 import logging
 import traceback
 import weakref
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -223,9 +224,11 @@ def test_a_dead_job_is_reported_although_the_first_reply_was_lost():
     job = claimed_job(Clock(), claimed("log_in"))
     job.settlement = Settlement(job.claim.id, job.claim.token, Outcome.FAIL, error_kind="KeyError", max_attempts=1)
 
-    with capture_logs() as logs:
+    recorder = JobRecorder(Monitor())
+
+    with capture_logs() as logs, closing(recorder.dead_jobs):
         answer = exchanged(states=[None], settled=[ResultCode.ALREADY_DONE])
-        JobRecorder(Monitor()).settled([job], [job.settlement], answer)
+        recorder.settled([job], [job.settlement], answer)
 
     assert [(line["event"], line["job_id"]) for line in logs] == [("job_dead", job.claim.id)]
 

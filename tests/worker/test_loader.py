@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Callable, Iterator
+from contextvars import copy_context
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -185,7 +186,7 @@ HOOKS = (
 def around(registry: Registry, name: str) -> list[str]:
     seen: list[str] = []
     call: Any = registry.handler(name)
-    call(SimpleNamespace(append=seen.append, _run=SimpleNamespace(steps=None)), None)
+    copy_context().run(call, SimpleNamespace(append=seen.append, _run=SimpleNamespace(steps=None)), None)
     return seen
 
 

@@ -83,8 +83,13 @@ def context() -> Context:
 
 
 async def call(registry: Registry, one: AnyTask) -> Any:
-    result = registry.handler(one.name)(context(), "payload")
-    return await result if inspect.isawaitable(result) else result
+    """Runs a handler in its own context variables, as a worker does. It leaves its job in them."""
+
+    async def attempt() -> Any:
+        result = registry.handler(one.name)(context(), "payload")
+        return await result if inspect.isawaitable(result) else result
+
+    return await asyncio.create_task(attempt())
 
 
 async def test_hooks_surround_the_handler_the_registrys_outside_the_tasks_own(kind: str) -> None:

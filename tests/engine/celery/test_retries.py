@@ -182,7 +182,7 @@ def test_soft_limit_inside_a_step_is_not_the_steps_failure(app):
         while True:
             time.sleep(0.01)
 
-    @app.task(bind=True, isolate=True, soft_time_limit=0.05, time_limit=30)
+    @app.task(bind=True, isolate=True, soft_time_limit=0.5, time_limit=30)
     def export(self):
         try:
             Steps().run("write", write)

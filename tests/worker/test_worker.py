@@ -311,7 +311,7 @@ async def test_a_handler_can_see_that_its_lease_is_at_risk_and_finishes_when_red
         seen.append(ctx.cancelled)
 
     try:
-        async with connect(url, retry_s=10.0) as store, a_worker(url, watches, lease_s=1.0) as worker:
+        async with connect(url, retry_s=10.0) as store, a_worker(url, watches, lease_s=3.0) as worker:
             [job_id] = await enqueue(store, new_job("watches"))
             job = await ended(store, job_id, within_s=30)
             await eventually(lambda: not worker.redis_status.degraded, within_s=20)

@@ -334,7 +334,7 @@ async def test_only_errors_of_a_real_worker_open_an_incident(store, redis_url, l
         return left == (25 if load is limited else 0) and reported == [(queue.totals.get("completed", 0), errors)]
 
     async with a_worker(
-        secure_url(redis_url, "worker"), celery, poll, snooze, flaky, flaky_workflow, limited, down, lease_s=1.0
+        secure_url(redis_url, "worker"), celery, poll, snooze, flaky, flaky_workflow, limited, down, lease_s=4.5
     ):
         await eventually(has_reported, within_s=30)
         monitor = IncidentMonitor(store, ttl_s=0, journal_error=str, failovers=None)

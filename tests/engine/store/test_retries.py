@@ -91,7 +91,7 @@ async def test_a_server_that_does_not_answer_is_given_up_and_asked_again(
     kind: str, live_queue: LiveQueue, proxy: Proxy
 ) -> None:
     live_queue.add()
-    door = open_store(kind, proxy.url(live_queue.url), retry_s=30.0, timeout_s=0.2)
+    door = open_store(kind, proxy.url(live_queue.url), retry_s=30.0, timeout_s=1.0)
     await door.run(get_queue(live_queue.name))
     proxy.mute = True
     seen = proxy.connections

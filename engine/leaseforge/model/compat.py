@@ -13,8 +13,8 @@ from typing import Any, Literal
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobRef, NewJob, Options, ResultCode
+from leaseforge.model.limits import DEFAULT_BACKOFF_MS
 from leaseforge.model.payloads import encode_json
-from leaseforge.model.retry_policy import RetryPolicy
 
 _MILLISECONDS = {
     "delay_ms": "delay",
@@ -160,7 +160,7 @@ def note_backoff(job: NewJob, kind: str | None, base_ms: int | None, cap_ms: int
 
 def fixed_delay(base_s: float | None, cap_s: float | None) -> float:
     """Returns the delay of a fixed backoff in seconds: its base, but no more than its cap."""
-    delay_s = RetryPolicy().backoff_base_ms / 1000 if base_s is None else base_s
+    delay_s = DEFAULT_BACKOFF_MS / 1000 if base_s is None else base_s
     return delay_s if cap_s is None else min(delay_s, cap_s)
 
 

@@ -2,6 +2,8 @@
 
 import asyncio
 import gc
+import subprocess
+import sys
 import uuid
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
@@ -227,3 +229,18 @@ def test_every_exported_name_can_be_imported() -> None:
     assert leaseforge._MODULES.keys() == set(leaseforge.__all__)
     with pytest.raises(AttributeError, match="module 'leaseforge' has no attribute 'Nothing'"):
         _ = leaseforge.Nothing  # type: ignore[attr-defined]  # that is the point
+
+
+def test_any_exported_name_can_be_the_first_import():
+    """The names load lazily, so a cycle of imports shows only for some of them."""
+    program = """
+import sys, leaseforge
+for name in {module: name for name, module in leaseforge._MODULES.items()}.values():
+    for loaded in [each for each in sys.modules if each.partition(".")[0] == "leaseforge"]:
+        del sys.modules[loaded]
+    getattr(__import__("leaseforge"), name)
+"""
+
+    ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=120, check=False)
+
+    assert ran.returncode == 0, ran.stderr

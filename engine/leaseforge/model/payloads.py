@@ -158,7 +158,8 @@ def _parts(value: Any, data: Any) -> Iterator[tuple[Any, Any]]:
     if _is_root_model(value):
         pairs = [(value.root, data)]
     elif isinstance(value, msgspec.Struct) and isinstance(data, dict):
-        pairs = ((getattr(value, field.name), data.get(field.encode_name)) for field in msgspec.structs.fields(value))
+        # Not `msgspec.structs.fields`, which resolves the annotations at each call.
+        pairs = zip(msgspec.structs.astuple(value), map(data.get, value.__struct_encode_fields__), strict=True)
     elif isinstance(value, msgspec.Struct) and isinstance(data, list):
         has_tag = value.__struct_config__.tag is not None
         pairs = zip(msgspec.structs.astuple(value), data[has_tag:], strict=False)

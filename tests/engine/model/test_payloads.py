@@ -258,3 +258,10 @@ def test_the_schema_defines_nested_models_at_its_root() -> None:
 
     assert schema["items"]["properties"]["lines"]["items"] == {"$ref": "#/$defs/Line"}
     assert schema["$defs"]["Line"]["required"] == ["price", "due"]
+
+
+def test_struct_with_an_annotation_for_type_checkers_can_be_a_payload():
+    class Mail(msgspec.Struct):
+        to: "list[Recipient]"  # noqa: F821
+
+    assert named_job("send", Mail(["ada"])).payload == b'{"to":["ada"]}'

@@ -3,6 +3,7 @@
 import time
 from datetime import UTC, datetime, timedelta
 
+import pydantic
 import pytest
 
 from leaseforge import BadInput, Client, PayloadTooLarge, Retry, Steps, Worker, current_context, task
@@ -79,6 +80,36 @@ def test_steps_start_again_only_with_other_arguments(run, payload, expected):
             raise Retry(payload=payload)
 
     assert (run(export.job(1)).state, pages) == ("completed", expected)
+
+
+class Patch(pydantic.BaseModel):
+    name: str
+    email: str | None = None
+
+
+def test_steps_stay_if_the_same_arguments_are_written_in_another_way(run):
+    seen = []
+
+    @task
+    def update(patch: Patch, ids: set[int], cursor: str | None = None):
+        Steps().run("write", seen.append, "step")
+        seen.append(patch.model_dump(exclude_unset=True))
+        if current_context().attempt == 1:
+            raise Retry(payload={"patch": patch, "ids": sorted(ids, reverse=True), "cursor": cursor})
+
+    assert run(update.job(Patch(name="Ada"), {1, 2})).state == "completed"
+    assert seen == ["step", {"name": "Ada"}, {"name": "Ada"}]
+
+
+def test_payload_that_the_task_cannot_take_does_not_replace_the_good_one(run):
+    @task
+    def export(page: int):
+        raise Retry(payload={"pages": page + 1})
+
+    job = run(export.job(7))
+
+    assert (job.state, job.reason, job.payload, job.attempts) == ("dead", "bad_payload", b'{"page":7}', 1)
+    assert "unknown field `pages`" in job.error.message
 
 
 def test_search_finds_an_isolated_job_by_its_last_payload(client, redis_url):

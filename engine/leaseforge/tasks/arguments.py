@@ -201,6 +201,9 @@ class ArgumentsCodec(Codec):
         decode_all = decode if self._var_kwargs is None else self._with_other_fields(decode, self._var_kwargs)
         return lambda payload: decode_all(_without_meta(payload) if _META_KEY in payload else payload)
 
+    def _decode_fully(self, payload: bytes) -> Any:
+        return self._defaults | self.decode(payload)
+
     def unknown_fields(self, payload: bytes) -> set[str]:
         """See Codec."""
         return super().unknown_fields(payload) - {META_FIELD}

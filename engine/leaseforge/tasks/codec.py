@@ -99,6 +99,19 @@ class Codec(ABC):
         except Exception as error:  # validators of the payload's class can raise anything
             raise BadPayload(f"{type(error).__name__}: {error}") from error
 
+    def is_same_call(self, first: bytes, second: bytes) -> bool:
+        """Returns whether two stored payloads give the function the same values."""
+        if payloads.sort_keys(first) == payloads.sort_keys(second):
+            return True
+        try:
+            return bool(self._decode_fully(first) == self._decode_fully(second))
+        except Exception:  # a payload does not fit, or a class of the user cannot be compared
+            return False
+
+    def _decode_fully(self, payload: bytes) -> Any:
+        """Like `decode`, with the defaults that Python would fill in."""
+        return self.decode(payload) if self.takes_payload else payload
+
     def unknown_fields(self, payload: bytes) -> set[str]:
         """Returns the arguments or fields of a stored payload that this task does not name."""
         try:

@@ -199,7 +199,7 @@ class Attempts:
                 policy,
                 job.end,
                 has_crashed=job.has_crashed,
-                retries_timeouts=task is None or task.retry_timeouts,
+                task=task,
                 release=self._release,
                 search_fields=self._search_fields,
             )

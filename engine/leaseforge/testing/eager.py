@@ -55,7 +55,7 @@ class EagerClient(Client):
 
     def enqueue(self, task: Any = None, payload: object = NO_PAYLOAD, /, **options: Unpack[JobOptions]) -> JobRef[Any]:
         """Runs a job to its end. Raises BadInput or EagerError."""
-        job = EagerJob(build_job(task, payload, options), _keep)
+        job = _start(build_job(task, payload, options))
         for attempt in job.attempts():
             if attempt.task.is_async or has_running_loop():
                 _run_in_new_loop(self._run_async(attempt))
@@ -66,7 +66,7 @@ class EagerClient(Client):
 
     async def aenqueue(self, new_job: NewJob[Out], /) -> JobRef[Out]:
         """`enqueue` for asyncio. An `async def` task runs on this event loop, a `def` task in a thread."""
-        job = EagerJob(new_job, _keep)
+        job = _start(new_job)
         for attempt in job.attempts():
             await self._run_async(attempt)
         return job.finish(raises=self._raises)
@@ -109,6 +109,13 @@ class EagerClient(Client):
         return False
 
 
+def _start(new_job: NewJob[Any]) -> EagerJob:
+    job = EagerJob(new_job, _keep)
+    if job.outermost is job:  # otherwise an outer job has yet to log or raise the exceptions
+        _drop_old_tracebacks()
+    return job
+
+
 def _keep(job: Job, exception: BaseException | None) -> None:
     with _lock:
         _ended.pop(job.id, None)
@@ -117,12 +124,14 @@ def _keep(job: Job, exception: BaseException | None) -> None:
             del _ended[next(iter(_ended))]
         if exception is not None:
             _with_traceback.append(exception)
-        oldest = _with_traceback.popleft() if len(_with_traceback) > MAX_KEPT_TRACEBACKS else None
-    _drop_tracebacks(oldest)  # outside the lock, because it may run finalizers
 
 
-def _drop_tracebacks(exception: BaseException | None) -> None:
-    pending, seen = [exception], set()
+def _drop_old_tracebacks() -> None:
+    with _lock:
+        excess = len(_with_traceback) + 1 - MAX_KEPT_TRACEBACKS
+        pending: list[BaseException | None] = [_with_traceback.popleft() for _ in range(excess)]
+    seen = set()
+    # Outside the lock, because it may run finalizers.
     for error in pending:
         if error is not None and id(error) not in seen:
             seen.add(id(error))

@@ -138,6 +138,18 @@ def test_old_failures_keep_their_exception_but_not_its_variables(monkeypatch):
     assert isinstance(failed.value.__cause__, ValueError)
 
 
+def test_raised_exception_has_its_traceback_however_many_jobs_died():
+    @task
+    def start():
+        for _ in range(eager.MAX_KEPT_TRACEBACKS + 1):
+            broken.enqueue()
+
+    with pytest.raises(ValueError, match="attempt 3") as raised:
+        eager.EagerClient(raises=True).enqueue(start.job())
+
+    assert raised.traceback[-1].name == "broken"
+
+
 def test_async_task_runs_without_an_event_loop():
     assert double_async.enqueue(2).result() == 4
 

@@ -21,7 +21,7 @@ class Message:
     def __init__(
         self, name: str, args: Sequence[Any], kwargs: Mapping[str, Any], options: dict[str, Any], *, retries: int = 0
     ) -> None:
-        task_id = options["task_id"] = options.get("task_id") or str(uuid.uuid4())
+        task_id = options["task_id"] = options.get("task_id") or options.get("id") or str(uuid.uuid4())
         countdown, expires = options.get("countdown"), options.get("expires")
         eta = datetime.now(UTC) + timedelta(seconds=countdown) if countdown else options.get("eta")
         self._name, self._options = name, options

@@ -66,14 +66,13 @@ def describe_job(ctx: Context, meta: Mapping[str, Any], given: Mapping[str, Any]
     if "headers" in meta:
         take_meta(headers := dict(meta["headers"]))
     retries = job.failures + meta.get("retries", given.get("retries", 0))
-    retried, replays = meta.get("retried", (0, 0))
+    min_retries, replays = meta.get("min_retries", (0, 0))
     if replays == job.replays:  # an operator's retry gives the job all its retries again
-        retries = max(retries, retried)
+        retries = max(retries, min_retries)
     was_delayed = job.failures or (job.attempt == 1 and job.ready_at > job.created_at)
     eta = job.scheduled_at if job.scheduled_at and not job.failures else job.ready_at if was_delayed else None
     priority = abs(job.priority)
-    return {
-        **(headers or {}),
+    fields = {
         "id": task_id,
         "correlation_id": task_id,
         "task": job.type,
@@ -96,6 +95,7 @@ def describe_job(ctx: Context, meta: Mapping[str, Any], given: Mapping[str, Any]
             "redelivered": job.recoveries > 0,
         },
     }
+    return fields | {name: value for name, value in (headers or {}).items() if fields.get(name) is None}
 
 
 class ExceptionInfo:

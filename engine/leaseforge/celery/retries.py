@@ -55,6 +55,7 @@ def create_retry(
         arguments = placeholders(*arguments)
     translated = translate.job_options(task.app.conf, merged)
     others = sorted(name for name in translated.keys() - _SAME_JOB_OPTIONS if translated[name] != kept.get(name))
+    others += _changed_keys(task, attempt, arguments, merged) if is_changed else []
     if others and not (ctx.job.is_child or ctx.job.batch or ctx.cancelled):
         attempt.next_job, changes = _create_follow_up(task, attempt, arguments, merged), {}
     else:
@@ -84,6 +85,16 @@ def _kept_options(task: "Task", attempt: Attempt) -> dict[str, Any]:
     }
 
 
+def _changed_keys(task: "Task", attempt: Attempt, arguments: _Arguments, options: dict[str, Any]) -> list[str]:
+    """Returns those of the options `unique` and `key` whose function gives another value for the new arguments."""
+    fields = {"unique": "unique_key", "key": "key"}
+    computed = [name for name in fields if callable(task.task_options.get(name))]
+    if not computed:
+        return []
+    new, old = task.caller.create_job(*arguments, options), attempt.ctx.job
+    return [name for name in computed if getattr(new, fields[name]) != getattr(old, fields[name])]
+
+
 def _create_follow_up(
     task: "Task", attempt: Attempt, arguments: _Arguments, options: dict[str, Any]
 ) -> leaseforge.NewJob:
@@ -110,15 +121,16 @@ def _find_changes(
         expires = changes["expires"] = translated.get("expires", False)
         meta["expires"] = expires.isoformat() if expires else None
     if changed & {"time_limit", "soft_time_limit"}:
-        default = task.leaseforge_task.options.timeout or (job.options.timeout and MAX_TIMEOUT_MS / 1000)
-        changes["timeout"] = task.caller.to_timeout(Limits.read(options)) or default  # a timeout cannot be removed
+        changes["timeout"] = task.caller.to_timeout(Limits.read(options)) or task.leaseforge_task.options.timeout
+        if changes["timeout"] is None and job.options.timeout:  # a timeout cannot be removed
+            changes["timeout"] = MAX_TIMEOUT_MS / 1000
     if (max_attempts := _find_max_attempts(task, attempt)) is not None:
         changes["max_attempts"], meta["sets_limit"] = max_attempts, True
     if arguments is not None:
         stored = decode_result(task.caller.create_job(*arguments, {"expires": None}).payload)
         meta |= dict.fromkeys(("args", "types")) | stored.pop(META, {})
-        # A stored step resets the job's failures, and new arguments start the steps again.
-        meta["retried"] = [task.request.retries + 1, job.replays]
+        # `request.retries` counts the job's failures, but a stored step resets them, and the steps now start again.
+        meta["min_retries"] = [task.request.retries + 1, job.replays]
     meta = {name: value for name, value in meta.items() if value is not None}
     if arguments is not None or meta != (old_meta or {}):
         changes["payload"] = stored | ({META: meta} if meta else {})

@@ -38,7 +38,7 @@ _META_TYPES: dict[str, Any] = {
     # Retries
     "id": str,  # of the request, if it is not that of the job
     "retries": int,  # before this job, which is a follow-up
-    "retried": tuple[int, int],  # the retries so far, and the job's replays at that time
+    "min_retries": tuple[int, int],  # the retries so far, and the job's replays at that time
     "sets_limit": bool,  # the job's `max_attempts` comes from a retry
     # Results
     "state": str,

@@ -2,6 +2,7 @@
 
 import sys
 from datetime import timedelta
+from uuid import uuid4
 
 import pytest
 
@@ -249,3 +250,66 @@ def test_request_keeps_the_arguments_of_the_job_when_a_base_class_adds_some(app)
     app.conf.task_always_eager = True
 
     assert save.delay(7).get() == [7]
+
+
+def test_applications_that_a_worker_is_given_keep_their_own_settings(app, client):
+    app.conf.update(task_ignore_result=True, task_time_limit=5)
+    reports, library = Celery("reports"), Celery("library")
+    total, resize = reports.task(name="total")(lambda: 42), library.task(name="resize")(lambda: None)
+    job = client.enqueue("total", queue="celery")
+
+    run_jobs(app, reports)
+
+    assert reports.AsyncResult(job.id).get() == 42
+    assert (total.time_limit, resize.time_limit) == (None, 5)
+
+
+@pytest.mark.slow
+def test_application_of_the_module_wins_over_that_of_a_task_which_it_imports_first(start, client):
+    library = """
+import os
+from leaseforge.celery import Celery, current_app
+
+@Celery("library").task(name="where")
+def where():
+    return [current_app.main, os.getppid()]
+"""
+    site = f"from library import where{APP}"
+    worker = start("-m", "leaseforge_cli", "worker", "site_app", site_app=site, library=library)
+
+    assert client.result(client.enqueue("where", queue="celery"), timeout=60) == ["site", worker.pid]
+
+
+def test_senders_route_applies_to_the_task_of_another_application(app, client):
+    app.conf.task_routes = {"library.*": {"queue": "images", "priority": 3}}
+    app.conf.beat_schedule = {"resize": {"task": "library.resize", "schedule": 60}}
+    library = Celery("library")
+    library.task(name="library.resize")(lambda: None)
+    library.task(name="library.crop", queue="own")(lambda: None)
+
+    jobs = [client.job(app.send_task(f"library.{name}").id) for name in ("resize", "crop")]
+
+    assert [(job.queue, job.priority) for job in jobs] == [("images", 3), ("own", 3)]
+    assert app.load_schedules()["resize"][0].queue == "images"
+
+
+def test_options_take_the_types_that_an_earlier_release_took(app):
+    task = app.task(name="lookup", throws=KeyError, isolate=True, soft_time_limit=timedelta(minutes=1))(lambda: None)
+
+    assert (task.leaseforge_task.expected_errors, task.caller.limits.soft) == ((KeyError,), 60)
+
+
+def test_receiver_does_not_replace_the_id_of_a_call(app, client, invoice):
+    signals.before_task_publish.connect(lambda **_: None)
+    job_id = str(uuid4())
+
+    assert [invoice.apply_async([1], id=job_id).id for _ in range(2)] == [job_id] * 2
+
+
+def test_header_fills_a_field_of_the_request_that_has_no_value(app, client):
+    read = app.task(name="read", bind=True)(lambda self: [self.request.group, self.request.retries])
+
+    result = read.apply_async(headers={"group": "admins", "retries": 9})
+    run_jobs(app)
+
+    assert result.get() == ["admins", 0]

@@ -203,3 +203,42 @@ def test_thread_is_retried_automatically_only_after_a_soft_limit(app, limits, st
             time.sleep(0.01)
 
     assert run_task(hang.s().job()).state == state
+
+
+def test_retry_with_other_arguments_frees_the_unique_key_of_the_first_ones(app, client):
+    pages = []
+
+    @app.task(bind=True, unique=lambda page: page)
+    def crawl(self, page):
+        pages.append(page)
+        if len(pages) == 1:
+            raise self.retry(args=["b"], countdown=3600)
+
+    crawl.delay("a")
+    leaseforge.Worker([app]).run_until_idle()
+    crawl.delay("a")
+    crawl.delay("b")
+    run_jobs(app)
+
+    assert pages == ["a", "a", "b"]
+
+
+def test_child_with_an_expiry_keeps_its_steps_when_its_parent_is_retried(app, client):
+    charges, errors = [], [ConnectionError()]
+
+    @app.task(expires=3600)
+    def pay(order):
+        Steps().run("charge", charges.append, order)
+        if errors:
+            raise errors.pop()
+
+    @app.task
+    def checkout():
+        Steps().call("pay", pay.s(7).job())
+
+    result = checkout.delay()
+    run_jobs(app)
+    client.retry(result.id)
+    run_jobs(app)
+
+    assert (result.state, charges) == ("SUCCESS", [7])

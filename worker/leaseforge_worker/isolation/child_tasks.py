@@ -9,7 +9,7 @@ from leaseforge.tasks.definition import AnyTask, FunctionTask, Task
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.isolation import TaskReference, import_object
 from leaseforge.tasks.registry import Registry
-from leaseforge.tasks.source import TaskSource
+from leaseforge.tasks.source import TaskSource, link_sources
 
 
 def import_tasks(references: Sequence[TaskReference]) -> Registry:
@@ -35,6 +35,7 @@ def _load_sources(references: Sequence[TaskReference], loaded: list[TaskSource])
     """
     paths = dict.fromkeys(reference.source for reference in references if reference.source)
     sources = [source for source in map(import_object, paths) if isinstance(source, TaskSource)]
+    link_sources(sources)
     found = _collect_tasks(sources, loaded)
     if missing := [each.module for each in references if each.source and each.name not in found]:
         for module in missing:

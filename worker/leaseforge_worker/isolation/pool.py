@@ -108,7 +108,7 @@ class ChildPool:
             any(source.needs_child_processes() for source in tasks.sources)
             or any(reference.task is None for reference in self._begin.tasks)
         )
-        """True if a child process is always ready. Only its start shows that a source has a task without a variable."""
+        """True if a child starts at once and stays when idle. Its start checks the tasks that no variable names."""
         self._first_start: asyncio.Future[str] | None = None
         self._send_soon = in_event_loop(_Child.send)
         self._loop = loop
@@ -126,7 +126,7 @@ class ChildPool:
         return len(self._starting) + len(self._idle) + len(self._busy)
 
     async def start_first(self) -> None:
-        """Starts the child process that is always ready, if the tasks need one. Raises TaskError if it cannot start."""
+        """Starts the first child process, if the tasks need one. Raises TaskError if it cannot start."""
         if not self._keeps_one:
             return
         self._first_start = self._loop.create_future()

@@ -33,9 +33,9 @@ class Action:
     permission: Permission
 
 
-def type_key(queue: str, job_type: str) -> str:
-    """The key of the incident of a failing job type."""
-    return f"type_failing:{queue}:{job_type}"
+def incident_key(kind: str, queue: str, subject: str) -> str:
+    """Identifies a problem for as long as it lasts, such as `no_worker:mail`."""
+    return ":".join(part for part in (kind, queue, subject) if part)
 
 
 @lru_cache(maxsize=1024)  # the rules run for every page
@@ -68,15 +68,14 @@ class Outage:
     """A time in which most attempts of a job type failed. The incident keeps it, because statistics move on.
 
     `last_at` is its latest failure, and `kinds` are its kinds of error. `dead_before` is the number of the type's jobs
-    that were dead at its start. It is None for a new error, whose group counts them. `has_unfinished` is true if a
-    job that failed in it has not ended yet.
+    that were dead at its start. `has_unfinished` is true if a job that failed in it has not ended yet.
     """
 
     since: datetime
     last_at: datetime
     kinds: tuple[str, ...]
     error: str
-    dead_before: int | None = None
+    dead_before: int
     has_unfinished: bool = False
 
 
@@ -130,13 +129,13 @@ class Incident:
 
     @property
     def can_be_known(self) -> bool:
-        """True if it may be intended, and lasts. The error of dead jobs is marked in its error group instead."""
-        return self.kind == "jobs_expired" or (self.kind == "type_failing" and not self.groups and not self.suspect)
+        """True for expired jobs, and for an outage that has no dead jobs and blames no worker."""
+        return self.kind == "jobs_expired" or bool(self.outage and not self.groups and not self.suspect)
 
     @property
     def key(self) -> str:
-        """Identifies the problem for as long as it lasts, such as `no_worker:mail`."""
-        return ":".join(part for part in (self.kind, self.queue, self.subject) if part)
+        """See `incident_key`."""
+        return incident_key(self.kind, self.queue, self.subject)
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,10 +49,10 @@ def find_failing_types(snapshot: Snapshot, groups: Sequence[ErrorGroup]) -> Plan
     for group in sorted(groups, key=lambda group: -sum(group.hourly[-2:])):
         if not group.is_polling and snapshot.now - group.last_at < WINDOW:
             errors[group.queue, group.type].append(group)
-    known = _recall_outages(snapshot)
+    followed = _recall_outages(snapshot)
     types: defaultdict[str, list[str]] = defaultdict(list)
     # Reports name the types whose groups are too small to be read.
-    for queue, job_type in dict.fromkeys([*known, *errors, *collect_reports(snapshot)]):
+    for queue, job_type in dict.fromkeys([*followed, *errors, *collect_reports(snapshot)]):
         if len(types[queue]) < MAX_TYPES:
             types[queue].append(job_type)
     replies = yield from read_each(list(types), lambda queue: attempts_call(queue, types[queue]), lambda *_: [])
@@ -60,18 +60,18 @@ def find_failing_types(snapshot: Snapshot, groups: Sequence[ErrorGroup]) -> Plan
         ((queue, job_type), attempts)
         for queue, reply in zip(types, replies, strict=True)
         for job_type, attempts in zip(types[queue], reply, strict=False)
-        if (queue, job_type) in known or (attempts.errors >= MANY_FAILURES and mostly_fails(attempts))
+        if (queue, job_type) in followed or (attempts.errors >= MANY_FAILURES and mostly_fails(attempts))
     ]
     found, searches = {}, 0
     # In random order, so that each outage gets its search soon.
     for key, attempts in sorted(counted[:MAX_OUTAGES], key=lambda _: random.random()):
         with suppress(BadInput, QueueNotFound, WrongKeyType):  # damaged data must not hide all incidents
             counts = yield from _count_jobs(*key)
-            outage = _advance(known.get(key), attempts, errors[key], counts, snapshot.now)
+            outage = _advance(followed.get(key), attempts, errors[key], counts, snapshot.now)
             if searches < MAX_SEARCHES and _needs_search(outage, attempts, counts):
                 searches += 1
                 outage = yield from _search_unfinished(*key, counts, outage)
-            died = 0 if outage.dead_before is None else counts[JobState.DEAD] - outage.dead_before
+            died = counts[JobState.DEAD] - outage.dead_before
             # Like any other failure with an old error, its dead jobs open no incident once the type works again.
             is_over = snapshot.now - outage.last_at >= ERROR_WINDOW or attempts.completed > attempts.errors
             if outage.has_unfinished or (died and not is_over):
@@ -107,10 +107,8 @@ def _advance(
     """Starts or continues an outage. `has_unfinished` keeps its value unless the counts decide it."""
     dead = counts[JobState.DEAD]
     if outage is None:
-        is_old = bool(errors) and not errors[0].is_new
-        outage = Outage(attempts.first_error_at or now, now, (), "", max(dead - attempts.dead, 0) if is_old else None)
-    if outage.dead_before is not None:
-        outage = replace(outage, dead_before=min(outage.dead_before, dead))
+        outage = Outage(attempts.first_error_at or now, now, (), "", max(dead - attempts.dead, 0))
+    outage = replace(outage, dead_before=min(outage.dead_before, dead))
     if not any(counts[state] for state in _UNFINISHED):
         outage = replace(outage, has_unfinished=False)
     if mostly_fails(attempts):

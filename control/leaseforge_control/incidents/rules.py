@@ -109,17 +109,19 @@ def _check_failures(
 ) -> Incident | None:
     """Describes the larger part of the failed jobs: those that wait to retry, or those that are dead."""
     recent = [group for group in groups if _has_recent_dead_jobs(group, snapshot.now)]
-    dead, incident = [group for group in recent if group.is_new], None
-    if dead:
-        incident = _name_children(_name_release(_failed_jobs(dead), dead, snapshot, signals), dead, signals)
+    new, incident = [group for group in recent if group.is_new], None
+    if new:
+        incident = _name_children(_name_release(_failed_jobs(new), new, snapshot, signals), new, signals)
     failing = signals.failing_types.get((queue, job_type))
     if failing is None or failing.outage.kinds == ("unknown_type",):
         return incident or _check_spike(groups, snapshot.now)
     outage, died = failing.outage, failing.died
-    dead = [group for group in recent if group.kind in outage.kinds and not group.is_known]
-    if not incident and dead and died >= (MANY_FAILURES if outage.has_unfinished else 1):
+    of_outage = [group for group in recent if group.kind in outage.kinds and not group.is_known]
+    if not incident and of_outage and died >= (MANY_FAILURES if outage.has_unfinished else 1):
         cause = f"Most attempts failed in {queue}, with an error that has occurred before."
-        incident = replace(_failed_jobs(dead), cause=cause, count=died, unit=_jobs(died, "failed"), since=outage.since)
+        incident = replace(
+            _failed_jobs(of_outage), cause=cause, count=died, unit=_jobs(died, "failed"), since=outage.since
+        )
     if not outage.has_unfinished:
         return replace(incident, outage=outage) if incident else _check_spike(groups, snapshot.now)
     waiting = describe_outage(queue, job_type, failing, signals.deploys)
@@ -155,7 +157,7 @@ def _failed_jobs(groups: Sequence[ErrorGroup]) -> Incident:
         is_critical=count >= MANY_FAILURES,
         queue=largest.queue,
         subject=largest.type,
-        error=": ".join(part for part in (largest.kind, largest.message) if part),
+        error=largest.title,
         count=count,
         unit=_jobs(count, "failed"),
         since=min(group.first_at for group in groups),

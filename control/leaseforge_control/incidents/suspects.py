@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from leaseforge.features.workers.model import TypeAttempts, WorkerInfo, WorkerState
-from leaseforge_control.incidents.model import MANY_FAILURES, Incident, Suspect, type_key
+from leaseforge_control.incidents.model import MANY_FAILURES, Incident, Suspect, incident_key
 from leaseforge_control.live.snapshot import Snapshot
 
 MIN_SHARE = 0.9
@@ -45,7 +45,7 @@ def find_suspect(reports: Reports) -> Suspect | None:
     host = max(by_host, key=by_host.__getitem__)
     on_host = tuple(worker.id for worker, attempts in reports if worker.host == host and attempts.failed)
     on_one = _check(f"{worst.host}:{worst.pid}", (worst.id,), reports)
-    # A second failing worker of the host must not be left out for having few failures.
+    # Prefer the host if several of its workers fail.
     return (_check(f"host {host}", on_host, reports) if len(on_host) > 1 else None) or on_one
 
 
@@ -71,7 +71,7 @@ def recall_suspect(snapshot: Snapshot, queue: str, job_type: str, reports: Repor
 
     It is cleared once others fail mostly, or often.
     """
-    record = snapshot.incident_records.get(type_key(queue, job_type))
+    record = snapshot.incident_records.get(incident_key("type_failing", queue, job_type))
     if not record or record.cleared_at or not (suspect := record.incident.suspect):
         return None
     others = [attempts for worker, attempts in reports if worker.id not in suspect.worker_ids]

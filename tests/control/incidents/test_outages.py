@@ -166,6 +166,34 @@ async def test_it_stays_one_incident_when_its_jobs_die(store, redis_client, is_o
     assert (bool(record.incident.retry_query), record.incident.run_query) == (True, "")
 
 
+async def test_it_reports_the_dead_jobs_of_an_error_that_was_new_at_its_start(store, redis_client):
+    await run_jobs(store, 30, **DOWN)
+    first = await stored(store)
+    age_errors(redis_client)
+
+    await run_retries(store, **DOWN, max_attempts=2)
+
+    record = await stored(store)
+    assert (record.id, record.incident.count, record.incident.unit) == (first.id, 30, "jobs failed")
+
+
+async def test_known_type_does_not_silence_a_later_rise_of_dead_jobs(store, redis_client, client, admin):
+    await run_jobs(store, 30, **DOWN)
+    await client.post(f"/api/incidents/{(await stored(store)).id}/mute", json={"known": True}, headers=admin)
+    await run_retries(store, Outcome.COMPLETE)
+    await stored(store)
+    forget_statistics(redis_client)
+    await stored(store, after_s=600)
+    for key in redis_client.keys(queue_key("pay", "error:*")):
+        redis_client.hincrby(key, "first", -30 * 86_400_000)
+
+    await run_jobs(store, 150, Outcome.COMPLETE)
+    await run_jobs(store, 100, **DOWN, max_attempts=1)
+
+    record = await stored(store)
+    assert (record.incident.title, record.is_muted) == ("charge fails more often than usual", False)
+
+
 async def test_earlier_dead_jobs_of_an_old_error_are_not_counted_and_do_not_keep_it_open(store, redis_client):
     await run_jobs(store, 40, **DOWN, max_attempts=1)
     age_errors(redis_client)

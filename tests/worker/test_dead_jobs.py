@@ -231,6 +231,7 @@ def test_a_dead_job_is_reported_although_the_first_reply_was_lost():
         recorder.settled([job], [job.settlement], answer)
 
     assert [(line["event"], line["job_id"]) for line in logs] == [("job_dead", job.claim.id)]
+    assert recorder.metrics.attempts.of(job.claim.queue, job.claim.type).error == 1
 
 
 @pytest.mark.parametrize("is_running", [False, True], ids=["found at the start", "found later"])

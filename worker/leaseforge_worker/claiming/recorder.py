@@ -72,14 +72,15 @@ class JobRecorder:
         for job, settlement, code, state in zip(jobs, settlements, answer.settled, answer.states, strict=True):
             if self._traces is not None:
                 self._traces.settled(job, settlement, code, state)
-            if state is not None:
+            if code is not ResultCode.FENCED:  # without a state, the first reply was lost
                 counts = attempts.of(job.claim.queue, job.claim.type)
-                if state is JobState.COMPLETED:
+                if state is JobState.COMPLETED or (state is None and settlement.outcome is Outcome.COMPLETE):
                     counts.completed += 1
                 elif settlement.outcome is Outcome.FAIL and not (settlement.is_polling or settlement.is_free_retry):
                     counts.add_error()
                 else:
                     counts.other += 1
+            if state is not None:
                 if settlement.error_kind or self._lines is not None:
                     self._report_end(job, settlement, state)
                 if self._is_verbose and state in _DEBUG_EVENTS:

@@ -75,7 +75,7 @@ def _decoder(shape: str) -> Callable[[bytes], Any]:
 
 
 def _takes_containers(shape: str) -> bool:
-    """Then text without quotes is more likely a mistake in the JSON."""
+    """True if the value can be a list or an object. Its text needs quotes, so that mistakes in the JSON show."""
     info = inspect.type_info(read_shape(shape))
     members = info.types if isinstance(info, inspect.UnionType) else (info,)
     return any(isinstance(member, _CONTAINERS) for member in members)

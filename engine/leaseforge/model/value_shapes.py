@@ -53,7 +53,8 @@ def write_shape(annotation: Any, name: str) -> str:
     if annotation is Any or (len(name.encode()) <= MAX_NAME_BYTES and read_shape(name) == annotation):
         return ""
     shapes = (_write(inspect.type_info(annotation), depth) for depth in range(_MAX_DEPTH, 0, -1))
-    return next((shape for shape in shapes if len(shape.encode()) <= MAX_SHAPE_BYTES), "")
+    shape = next((shape for shape in shapes if len(shape.encode()) <= MAX_SHAPE_BYTES), "")
+    return "" if shape == "Any" else shape
 
 
 def _write(info: inspect.Type, depth: int) -> str:
@@ -66,9 +67,8 @@ def _write(info: inspect.Type, depth: int) -> str:
             return "None"
         case inspect.LiteralType():
             return f"Literal{list(info.values)!r}"
-        # With `_missing_`, an enum can accept further values.
-        case inspect.EnumType() if info.cls._missing_.__func__ is Enum._missing_.__func__:  # type: ignore[attr-defined]
-            return f"Literal{[member.value for member in info.cls]!r}"
+        case inspect.EnumType():
+            return _write_enum(info.cls)
         case inspect.UnionType():
             shapes = [_write(member, depth) for member in info.types]
             if sum(shape.startswith("{") for shape in shapes) > 1:  # only their tags tell them apart
@@ -94,6 +94,14 @@ def _write(info: inspect.Type, depth: int) -> str:
         return "Any"
     limits = ", ".join(f"{name}={value}" for name in _LIMITS if (value := getattr(info, name, None)) is not None)
     return _SIMPLE[type(info)].__name__ + (f"({limits})" if limits else "")
+
+
+def _write_enum(cls: type[Enum]) -> str:
+    """With `_missing_`, an enum accepts more than its members, so only their type is checked."""
+    values = [member.value for member in cls]
+    if any("_missing_" in vars(base) for base in cls.__mro__ if base is not Enum):
+        return "str" if all(isinstance(value, str) for value in values) else "int"
+    return f"Literal{values!r}"
 
 
 def _write_model(model: Any) -> str:

@@ -27,6 +27,14 @@ class Size(Enum):
     LARGE = "l"
 
 
+class Carrier(Enum):
+    DHL = "dhl"
+
+    @staticmethod
+    def _missing_(value):
+        return Carrier.DHL if value == "DHL" else None
+
+
 class Rights(IntFlag):
     READ = 1
     WRITE = 2
@@ -106,7 +114,12 @@ def test_the_task_receives_the_typed_value(annotation, typed, received, has_shap
 
 @pytest.mark.parametrize(
     ("annotation", "typed", "received"),
-    [(Size, "l", Size.LARGE), (Path, "/a", Path("/a")), (NewType("Sku", str), "A-1", "A-1")],
+    [
+        (Size, "l", Size.LARGE),
+        (Carrier, "DHL", Carrier.DHL),
+        (Path, "/a", Path("/a")),
+        (NewType("Sku", str), "A-1", "A-1"),
+    ],
 )
 def test_a_class_that_is_sent_as_text_needs_no_quotes(annotation, typed, received):
     assert payloads.decoder(annotation)(read_signal(typed, wait_for(annotation))) == received
@@ -183,3 +196,9 @@ def test_the_field_says_what_to_type(annotation, hint, is_json):
     field = describe_field([wait_for(annotation)])
 
     assert (field.hint, field.is_json) == (hint, is_json)
+
+
+@pytest.mark.parametrize("annotation", [Carrier, Rights, pydantic.RootModel[int]])
+def test_an_empty_field_is_refused_for_a_class_that_checks_its_own_values(annotation):
+    with pytest.raises(BadInput, match="Enter a value"):
+        read_signal("", wait_for(annotation))

@@ -176,12 +176,17 @@ async def _count_jobs(
     try:
         await actions.create_operation(ctx.action, operation_id, request, wakeup=wakeup)
     except TooManyOwnOperations as error:
-        message = f"You have {len(error.own)} open operations. Finish or discard one first."
-        return ctx.refuse(f"{HOME}/operations?state=open", message)
+        return refuse_operation(ctx, error)
     operation = await wait_for_operation(ctx.store, operation_id, BulkState.COLLECTING)
     if operation.state is not BulkState.READY:
         return ctx.redirect(_page_of(operation_id))
     return _open_dialog(ctx, f"{_page_of(operation_id)}/run{suffix}")
+
+
+def refuse_operation(ctx: RequestContext, error: TooManyOwnOperations) -> Response[Any]:
+    """Leads to the user's open operations."""
+    message = f"You have {len(error.own)} open operations. Finish or discard one first."
+    return ctx.refuse(f"{HOME}/operations?state=open", message)
 
 
 def _open_dialog(ctx: RequestContext, path: str) -> Response[Any]:

@@ -17,7 +17,7 @@ from leaseforge.features.bulk.model import (
     BulkState,
 )
 from leaseforge.model.jobs import ErrorGroup, Job, JobState
-from leaseforge.model.query import Term
+from leaseforge.model.query import OutdatedTerm, Term
 from leaseforge.model.ranges import TIME_NAMES
 from leaseforge_auth.access.identity import Identity
 from leaseforge_console.bulk.forms import DESTRUCTIVE
@@ -112,7 +112,7 @@ def describe_scope(request: BulkRequest) -> list[tuple[str, str]]:
 
 
 def _describe_term(term: Term) -> str:
-    if term.name not in TIME_NAMES:
+    if term.name not in TIME_NAMES or isinstance(term, OutdatedTerm):
         return str(term)
     return f"{term.sign}{term.name}:({describe_time(term, datetime.now(UTC))})"
 

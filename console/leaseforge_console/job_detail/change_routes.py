@@ -10,14 +10,14 @@ from litestar.params import FromPath
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkRequest, BulkState
-from leaseforge.model.errors import BadInput, FieldProblem, QueueNotFound
+from leaseforge.model.errors import BadInput, FieldProblem, QueueNotFound, TooManyOwnOperations
 from leaseforge.model.jobs import Job
 from leaseforge.model.query import JobQuery
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.audit.action import action_of
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.bulk.forms import CHANGE_FIELDS, read_change
-from leaseforge_console.bulk.routes import wait_for_operation
+from leaseforge_console.bulk.routes import refuse_operation, wait_for_operation
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import when
 from leaseforge_console.forms import by_field
@@ -59,6 +59,8 @@ def _routes(action: BulkAction) -> tuple[HTTPRouteHandler, HTTPRouteHandler]:
             return await _change(ctx, job, change, action_id)
         except QueueNotPermitted as error:
             status, text = 403, await ctx.explain_refusal(error)
+        except TooManyOwnOperations as error:
+            return refuse_operation(ctx, error)
         except QueueNotFound:
             status, text = 422, "This queue does not exist."
         except BadInput as error:
@@ -86,8 +88,10 @@ async def _change(ctx: RequestContext, job: Job, change: BulkChange, action_id: 
     if change.priority is not None:
         action = jobs.reprioritise_job(ctx.action, job.id, action_id=action_id, priority=change.priority)
         return await run_action(ctx, job.id, action, f"Priority changed to {change.priority}.")
-    action = jobs.reschedule_job(ctx.action, job.id, action_id=action_id, at=change.at)
     now = (await ctx.snapshot()).now
+    if change.at and change.at < now:
+        raise BadInput([FieldProblem("at", "must be in the future")])
+    action = jobs.reschedule_job(ctx.action, job.id, action_id=action_id, at=change.at)
     return await run_action(ctx, job.id, action, f"Job rescheduled to {when(change.at or now, now)}.")
 
 
@@ -108,7 +112,7 @@ async def _move(ctx: RequestContext, job: Job, change: BulkChange, wakeup: Wakeu
     if operation.counts.done:
         return ctx.redirect(back, f"Job moved to {change.to_queue}.")
     if operation.state is BulkState.DONE:
-        return ctx.refuse(back, "The job no longer waits. Nothing was changed.")
+        return ctx.refuse(back, "The job no longer waits, or it has received a signal. Nothing was changed.")
     if not operation.run:
         action_of(ctx.request).refused()
     return ctx.redirect(f"{HOME}/operations/{operation_id}")

@@ -10,6 +10,7 @@ from leaseforge.model.validation import new_job
 from leaseforge_console.bulk import routes
 from tests.api.support import claim_job, kill_job
 from tests.console.browsing import hidden_fields, words
+from tests.console.bulk.test_operations_pages import prepare
 from tests.support.bulk_rounds import TOMORROW
 
 
@@ -109,3 +110,22 @@ async def test_a_job_that_no_longer_waits_stays_as_it_is(operator, store, action
     assert "The job's state is now failed." in dialog
     assert "Nothing was changed." in words(page.text)
     assert await store.run(get_job(job_id)) == before
+
+
+async def test_a_time_in_the_past_is_refused(operator, store):
+    job_id = await add_job(store, "scheduled")
+
+    _, answer = await tick_and_confirm(operator, "/console/delayed", "reschedule", job_id, at="2020-01-05T10:00")
+
+    assert (answer.status_code, "Must be in the future" in answer.text) == (422, True)
+
+
+async def test_a_move_with_too_many_open_operations_says_so(operator, store):
+    await store.run(enqueue_job(new_job("other", queue="slow")))
+    job_id = await add_job(store, "scheduled")
+    for number in range(5):
+        await prepare(operator, q=f"type:t{number}")
+
+    _, answer = await tick_and_confirm(operator, "/console/jobs", "move", job_id, to_queue="slow")
+
+    assert "You have 5 open operations." in await operator.text(answer.headers["hx-redirect"])

@@ -18,6 +18,7 @@ from tests.api.support import claim_job, claim_next, kill_job, settle
 from tests.console import sample
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.support.bulk_rounds import TOMORROW, order
+from tests.support.raw_client import raw_client
 from tests.support.waiting import eventually
 
 OPERATIONS = "/console/operations"
@@ -359,3 +360,17 @@ def test_retry_dialog_says_whether_the_error_can_return(kind: str, running: list
     rows = views.describe_risk(sample.error_group(kind=kind, releases=("old",)), running)
 
     assert [text for _, text in rows] == expected
+
+
+@pytest.mark.parametrize("term", ["created:>2020-01-31T18.30", 'created:"2027-01-31 09:00-10:00"'])
+async def test_an_operation_with_a_time_that_is_no_longer_valid_opens(operator, store, redis_url, term):
+    for _ in range(2):
+        await kill_job(store, "mail")
+    path = await prepare(operator, q="state:dead created:>2020-01-31")
+    with raw_client(redis_url) as raw:
+        [key] = raw.keys(f"lf:{{sys}}:*{path.rpartition('/')[2]}")
+        raw.hset(key, "query", f"state:dead {term}")
+
+    answers = [await operator.get(page) for page in ("/console/operations", path, f"{path}/run")]
+
+    assert [answer.status_code for answer in answers] == [200] * 3

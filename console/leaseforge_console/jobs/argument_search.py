@@ -48,7 +48,9 @@ def offer_search(identity: Identity, query: JobQuery, arguments: str = "") -> st
     wanted = [term for term in query.terms if term.sign != "-" and term.name not in RESERVED_NAMES]
     wanted = [term for term in wanted if term.name == WORD] or wanted
     text = " ".join([arguments, *map(_as_words, wanted)]).strip()
-    if not wanted or len(text) > MAX_TEXT or not identity.can(Permission.PAYLOADS_READ):
+    fields = [term.name for term in wanted if term.name != WORD and not term.sign]
+    has_alternatives = len(set(fields)) < len(fields)  # a search in arguments needs all its words
+    if not wanted or has_alternatives or len(text) > MAX_TEXT or not identity.can(Permission.PAYLOADS_READ):
         return None
     return jobs_path(JobQuery(tuple(term for term in query.terms if term not in wanted)), arguments=text)
 

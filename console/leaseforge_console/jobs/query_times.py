@@ -22,7 +22,7 @@ def parse_typed_query(text: str) -> JobQuery:
 
 
 def resolve_typed_query(text: str) -> Plan[JobQuery]:
-    """Does the same, also for a name that `resolve_query` corrects, such as `Finished:`."""
+    """Like `parse_typed_query`, and corrects the spelling of names. Such a name takes a date, but no time of day."""
     query = yield from resolve_query(parse_typed_query(text))
     return JobQuery(tuple(_with_offsets(term, TIME_ZONE.get()) for term in query.terms))
 

@@ -136,7 +136,13 @@ async def list_jobs(
             status = 200  # the view exists, although its search is no longer valid
     except QueueNotPermitted as error:
         status, text = 403, await ctx.explain_refusal(error)
-    page = JobsPage(JobQuery(), saved, typed=f"{field_text(q)} {add}".strip(), error=text)
+    page = JobsPage(
+        JobQuery(),
+        saved,
+        typed=f"{field_text(q)} {add}".strip(),
+        error=text,
+        arguments=arguments.strip() if add else "",
+    )
     return await ctx.render("jobs/index.html", page, INFO, status=status)
 
 
@@ -151,6 +157,7 @@ async def _render_search(
         jobs,
         is_limited=is_limited and not query.values("queue"),
         argument_path=offer_search(identity, query, jobs.arguments),
+        arguments=jobs.arguments,
     )
     return await ctx.render("jobs/index.html", page, INFO, snapshot)
 

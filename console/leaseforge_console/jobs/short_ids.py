@@ -9,6 +9,7 @@ from leaseforge_control.reads.queries import limit_search
 from leaseforge_control.reads.reader import Reader
 
 MAX_CHECKED = 20_000
+_SHOWN_LENGTH = 8
 SHORT_ID = re.compile(r"([0-9a-f]{6}[0-9a-f-]{0,29})(?:…|\.\.\.)?")
 
 
@@ -16,6 +17,8 @@ async def expand_short_id(reader: Reader, query: JobQuery) -> JobQuery | None:
     """Returns the query with whole ids in place of a word that starts them, or None if it has no such word."""
     for term in query.terms:
         if term.name == WORD and term.sign != "-" and (short := SHORT_ID.fullmatch(term.value.lower())):
+            if short[1].isdigit() and len(short[1]) < _SHOWN_LENGTH:  # more likely the number of an order
+                continue
             rest = JobQuery(tuple(each for each in query.terms if each != term))
             ids = await _find_ids(reader, rest, short[1])
             return rest.narrow(id=ids[: limits.MAX_PAGE]) if ids else None

@@ -48,19 +48,21 @@ class Suggestion:
 
 
 @get("/jobs/suggestions", **permission(Permission.JOBS_READ))
-async def suggest_filters(ctx: Ctx, q: FromQuery[str] = "", add: FromQuery[str] = "") -> Response[str]:
-    """Completes `add`, within the jobs that match `q`."""
+async def suggest_filters(
+    ctx: Ctx, q: FromQuery[str] = "", add: FromQuery[str] = "", arguments: FromQuery[str] = ""
+) -> Response[str]:
+    """Completes `add`, within the jobs that match `q`. The links keep the search in `arguments`."""
     found: list[Suggestion] = []
     # Half-typed text is often invalid.
     with suppress(BadInput, QueueNotFound, QueueNotPermitted):
-        async for suggestion in _suggest(ctx, q, add):
+        async for suggestion in _suggest(ctx, q, add, arguments):
             found.append(suggestion)
             if len(found) == MAX_SUGGESTIONS:
                 break
     return ctx.render_fragment("jobs/_suggestions.html", found)
 
 
-async def _suggest(ctx: RequestContext, applied: str, typed: str) -> AsyncIterator[Suggestion]:
+async def _suggest(ctx: RequestContext, applied: str, typed: str, arguments: str) -> AsyncIterator[Suggestion]:
     before, space, last = typed.rpartition(" ")
     query = parse_typed_query(f"{field_text(applied)} {before}")
     sign = last[0] if last.startswith(("-", "+")) else ""
@@ -70,21 +72,22 @@ async def _suggest(ctx: RequestContext, applied: str, typed: str) -> AsyncIterat
 
     def complete(name: str, value: str, note: str) -> Suggestion:
         term = Term(name, value, sign)
-        return Suggestion(term, note, jobs_path(_add(query, term)))
+        return Suggestion(term, note, jobs_path(_add(query, term), arguments=arguments))
 
     if text and not sign and name in (WORD, "tag", *fields):
         for term in await _matching_terms(ctx, query, Term(name, text)):
             yield complete(term.name, term.value, await _count_text(ctx, _add(query, term)))
     if name == WORD:
+        unchanged = jobs_path(query, arguments=arguments)
         for field, note in (dict.fromkeys(fields, "Search field") | _FILTERS).items():
             if field.startswith(text) and (text or field not in fields[3:]):
-                yield Suggestion(Term(field, "", sign), note, jobs_path(query), f"{before}{space}{sign}{field}:")
+                yield Suggestion(Term(field, "", sign), note, unchanged, f"{before}{space}{sign}{field}:")
     for field in (name,) if name or not text else ("state", "queue", "type"):
         for value in values.get(field, ()):
             if text.lower() in value.lower():
                 yield complete(field, value, PERIODS.get(value, ""))
     if text and name == WORD:
-        if not sign and (path := offer_search(ctx.identity, _add(query, Term(WORD, text)))):
+        if not sign and (path := offer_search(ctx.identity, _add(query, Term(WORD, text)), arguments)):
             yield Suggestion(Term("arguments", text), "Search in arguments", path)
         yield complete("error", text, _FILTERS["error"])
 

@@ -162,11 +162,8 @@ class JobsPage:
     """True if the search left out the queues that the user has no access to."""
     argument_path: str | None = None
     """The search in arguments that the page offers."""
-
-    @property
-    def arguments(self) -> str:
-        """The text of a search in arguments."""
-        return self.jobs.arguments if self.jobs else ""
+    arguments: str = ""
+    """The text of a search in arguments."""
 
     @property
     def chips(self) -> list[Chip]:

@@ -13,6 +13,7 @@ UNBOUNDED = 2**53
 """The open end of a range. Lua's numbers are exact up to here."""
 
 _DAY_MS = 86_400_000
+_DAY = timedelta(days=1)
 _MILLISECOND = timedelta(milliseconds=1)
 _TIME_OF_DAY = re.compile(r"\d\d?:\d\d(:\d\d)?")
 
@@ -55,7 +56,7 @@ def add_offsets(text: str, now: datetime) -> str:
     """Rewrites a value that was typed in the zone of `now`, so that it means the same for everyone.
 
     Each time gets the offset of its date, and a date becomes a range. A time of day is today, or on the day on which
-    its range starts. Durations, times with an offset and invalid text stay as they are.
+    its range starts. `23:00..01:00` ends today. Durations, times with an offset and invalid text stay as they are.
     """
     zone = now.tzinfo or UTC
     try:
@@ -66,9 +67,20 @@ def add_offsets(text: str, now: datetime) -> str:
         first, last, day = _local_bounds(start, zone, now.date())
         if dots:
             last = _local_bounds(end, zone, day)[1]
+            if _TIME_OF_DAY.fullmatch(end) and _passes_midnight(first, last):
+                if _TIME_OF_DAY.fullmatch(start):
+                    first = _local_bounds(start, zone, day - _DAY)[0]
+                else:
+                    last = _local_bounds(end, zone, day + _DAY)[1]
     except (BadInput, OverflowError):
         return text
     return f"{first}..{last}" if dots or first != last else first
+
+
+def _passes_midnight(first: str, last: str) -> bool:
+    """A smaller difference is more likely a mistake in the order."""
+    start, end = _read_exact_time(first), _read_exact_time(last)
+    return start is not None and end is not None and start - end >= _DAY / 2
 
 
 def _local_bounds(text: str, zone: tzinfo, day: date) -> tuple[str, str, date]:
@@ -80,7 +92,7 @@ def _local_bounds(text: str, zone: tzinfo, day: date) -> tuple[str, str, date]:
     first = last = parse_local_time(text, zone)
     day = first.astimezone(zone).date()
     if _is_date(text):
-        last = parse_local_time(str(day + timedelta(days=1)), zone) - _MILLISECOND
+        last = parse_local_time(str(day + _DAY), zone) - _MILLISECOND
     return _format_local(first.astimezone(zone)), _format_local(last.astimezone(zone)), day
 
 

@@ -134,3 +134,24 @@ async def test_a_job_is_found_by_its_short_id(viewer, store, redis_url, page, en
         answer = await viewer.client.get(f"/console/{page}?add={jobs[1].id[:8].upper()}{ending}", follow_redirects=True)
 
     assert listed(answer.text) == [jobs[1].id]
+
+
+async def test_suggestions_and_an_invalid_term_keep_the_search_in_arguments(operator):
+    page = (await operator.get("/console/jobs?arguments=7003")).text
+    [source] = re.findall(r'hx-get="([^"]*suggestions[^"]*)"', page)
+
+    suggestions = await operator.get(f"{unescape(source)}&add=created:24")
+    refused = await operator.get("/console/jobs?arguments=7003&add=state:odd")
+
+    assert "q=created%3A24h&amp;arguments=7003" in suggestions.text
+    assert re.search(r'name="arguments"\s+value="7003"', refused.text)
+
+
+async def test_alternative_values_of_a_field_offer_no_search_that_needs_both(operator):
+    assert "Search in arguments" not in await operator.text("/console/jobs?q=customer:7003+customer:7004")
+
+
+async def test_number_of_an_order_is_not_taken_for_the_start_of_an_id(operator, store):
+    await store.run(enqueue_jobs([replace(new_job("other"), id="471100aa-0000-4000-8000-000000000000")]))
+
+    assert "Search in arguments" in await operator.text("/console/jobs?q=471100")

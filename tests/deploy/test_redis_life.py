@@ -203,6 +203,8 @@ def test_data_outlives_restart_crash_rewrite_and_restore(install, kind):
 def test_upgrade_keeps_a_volume_that_was_never_restarted(install, kind):
     platform = install(kind, OLD)
     credentials = use(platform, "first")
+    with Client(platform.url("producer")) as client:
+        client.enqueue("report", b"-- a query, not a restart\r\nSELECT\r\n1", queue="idle")
     before = observe(platform, credentials)
 
     platform.pull()

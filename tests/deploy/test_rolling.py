@@ -164,6 +164,8 @@ def _roll(
     with start_proxy(folder / "proxy", list(installation.servers)) as proxy:
         installation.wait()
         trust = ssl.create_default_context(cafile=str(proxy.ca_file))
+        # A proxy that checked the servers during their start has marked them as down.
+        eventually_sync(lambda: httpx.get(f"{proxy.url}/console/login", verify=trust, timeout=60).is_success)
         token = _log_in(proxy, trust)
         submitter = Submitter(proxy, token, trust)
         generator = _start_load(processes, proxy, token, folder, f"-rate {rate} {weights}")

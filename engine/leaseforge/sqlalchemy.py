@@ -11,7 +11,7 @@ from sqlalchemy import event, util
 from sqlalchemy.orm import Session, SessionTransaction, scoped_session
 
 from leaseforge.client.default import aenqueue_many, default_client
-from leaseforge.model.errors import BadInput, FieldProblem, StoreError
+from leaseforge.model.errors import BadInput, FieldProblem, LeaseforgeError
 from leaseforge.model.jobs import NewJob
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ def _release_jobs(session: Session, transaction: SessionTransaction) -> None:
             _await(_store_despite_cancellation(jobs))
         else:
             default_client().enqueue_many(jobs)
-    except StoreError as error:
+    except LeaseforgeError as error:
         error.add_note("The database transaction is committed, but its jobs may not be stored.")
         raise
 

@@ -1,7 +1,8 @@
 -- audit_head: trail -> trail
 --
 -- Returns head and anchor of the audit trail, and the time. If the head is missing or behind the last entry,
--- it is taken from that entry, so that a damaged trail still accepts entries. Verification then reports the damage.
+-- it is taken from that entry, so that a damaged trail still accepts entries. Verification reports the damage
+-- until the next entry signs the head again.
 --
 -- keys guard, entries, head
 -- returns NOW, then sequence, mac, seal, anchor sequence, anchor mac, anchor seal; '' for missing values

@@ -46,7 +46,7 @@ def migrate(dry_run: bool, yes: bool, wait: float) -> None:
     Also updates the journal's tables if LEASEFORGE_PG_DSN is set. Does nothing if the data is current. You can
     interrupt it and run it again. See docs/upgrading.md.
     """
-    # The first process of a container ignores SIGTERM unless it has a handler.
+    # An exception, so that the connections and transactions end cleanly.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
     dsn = read_settings(JournalSettings, os.environ).pg_dsn
     with connect_sync(read_settings(EngineSettings, os.environ).redis_url, retry_s=REDIS_RETRY_S) as store:

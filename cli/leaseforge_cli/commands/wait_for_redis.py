@@ -26,7 +26,7 @@ def wait_for_redis(timeout: float) -> None:
     Exits with 0 when it is, and with 4 after the timeout. Exits with 5 at once if the configuration of Redis could lose
     jobs, or if the data is from another version of Leaseforge.
     """
-    # The first process of a container ignores SIGTERM unless it has a handler.
+    # The same exit status in a container and outside it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
     url = read_settings(EngineSettings, os.environ).redis_url
     deadline = time.monotonic() + timeout

@@ -34,6 +34,7 @@ LeaseforgeError
     │   ├── ReplicasUnavailable  too few replicas are in sync for the write
     │   └── JournalLate   Postgres does not have a job yet that a producer waits for
     ├── StoreFull         Redis is out of memory and refuses new jobs
+    │   └── StoreDiskFailing  Redis cannot write to its disk
     ├── JournalFull       Postgres has not taken changes for a while; new jobs are refused
     ├── StoreUnsuitable   the settings or contents of Redis are not safe for jobs
     └── ScriptFault       a script failed inside Redis
@@ -286,7 +287,8 @@ class StoreUnavailable(StoreError):
 class StoreAccessDenied(StoreUnavailable):
     """Redis refuses the credentials, or its user lacks a permission. Repeating the call does not help.
 
-    Catch it before `StoreUnavailable`, which includes it. The message names the fix.
+    Catch it before `StoreUnavailable`, which includes it. The message names the fix. A command that is refused inside
+    a script raises `ScriptFault`.
     """
 
 

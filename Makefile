@@ -10,8 +10,11 @@ BROWSERS ?= 2
 # Each test is in one of these groups, or has the mark `soak`.
 QUICK := not slow and not system
 SLOW := slow and not system
+parallel = -n $(1) --dist loadfile --no-loadscope-reorder
 # $(call pytest,files at a time,marks,folder)
-pytest = $(BIN)/pytest -m "$(2) and not soak" -n $(1) --dist loadfile --no-loadscope-reorder $(3)
+pytest = $(BIN)/pytest -m "$(2) and not soak" $(call parallel,$(1)) $(3)
+# They test the images and not the Redis server, so one run is enough.
+IMAGE_TESTS := tests/deploy/test_image_build.py tests/deploy/test_compose_containers.py
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # What the tests with the mark `system` need, by the names in .ci/ensure.
@@ -21,7 +24,8 @@ export UV_NO_PROGRESS := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: help run test test-slow test-system test-all test-pythons test-kubernetes test-newest test-oldest check e2e docs
-.PHONY: screenshots bench bench-peers matrix proto lock build images clean browser programs
+.PHONY: screenshots bench bench-peers proto lock build images clean browser programs
+.PHONY: matrix matrix-redis matrix-secure matrix-cluster matrix-soak matrix-images
 # The groups of tests would take the cores from each other.
 .NOTPARALLEL:
 
@@ -83,15 +87,31 @@ bench: .venv/.installed-dev ## measure this machine; results land in bench/resul
 bench-peers: .venv/.installed-dev .venv/peers/.installed ## compare with BullMQ, Celery, DBOS and eight other queues (needs Node.js and Postgres; ARGS=--help)
 	$(BIN)/python -m bench.peers $(ARGS)
 
-matrix: browser programs ## the long run: all tests on Debian's redis-server, functional tests with TLS and ACL users and on a cluster, soak tests on both servers
+matrix: matrix-redis matrix-secure matrix-cluster matrix-soak matrix-images ## the long run before a release; its parts follow
+
+matrix-redis: export LEASEFORGE_TEST_SERVER = redis
+matrix-redis: browser programs ## all tests on Debian's redis-server, also the soak tests
 	@.ci/ensure caddy
-	@[ "$$(id -u)" != 0 ] || .ci/ensure images || [ -z "$$CI" ]
-	LEASEFORGE_TEST_SERVER=redis $(BIN)/pytest
-	LEASEFORGE_TEST_SERVER=secure $(BIN)/pytest tests/api tests/console tests/control tests/worker \
+	$(BIN)/pytest $(call parallel,$(PROCESSES)) $(addprefix --ignore ,$(IMAGE_TESTS))
+
+matrix-secure: export LEASEFORGE_TEST_SERVER = secure
+matrix-secure: browser programs ## the functional tests with TLS and the shipped Redis users
+	$(BIN)/pytest $(call parallel,$(PROCESSES)) tests/api tests/console tests/control tests/worker \
 	    $(addprefix tests/engine/,client features/batches features/schedules features/workers)
-	LEASEFORGE_TEST_SERVER=cluster $(BIN)/pytest -m "not soak" $(addprefix tests/,api auth cli console control engine model worker)
-	LEASEFORGE_TEST_SERVER=cluster $(BIN)/pytest -m "not soak" e2e
-	LEASEFORGE_TEST_SERVER=embedded $(BIN)/pytest -m soak || [ $$? -eq 5 ]
+
+matrix-cluster: export LEASEFORGE_TEST_SERVER = cluster
+matrix-cluster: browser programs ## the functional tests and the browser stories on a cluster
+	$(BIN)/pytest -m "not soak" $(call parallel,$(PROCESSES)) $(addprefix tests/,api auth cli console control engine model worker)
+	$(BIN)/pytest -m "not soak" e2e
+
+matrix-soak: export LEASEFORGE_TEST_SERVER = embedded
+matrix-soak: browser programs ## the soak tests on the embedded server
+	@.ci/ensure caddy
+	$(BIN)/pytest -m soak $(call parallel,$(PROCESSES)) $(addprefix --ignore ,$(IMAGE_TESTS))
+
+matrix-images: programs ## build the images and run them with Compose (installs Podman as root)
+	@[ "$$(id -u)" != 0 ] || .ci/ensure images || [ -z "$$CI" ]
+	$(BIN)/pytest $(IMAGE_TESTS)
 
 lock: .venv/uv/.installed ## write all lock files in deploy/locks (ARGS=--upgrade takes the newest versions)
 	PATH="$(CURDIR)/.venv/uv/bin:$$PATH" .ci/lock $(ARGS)

@@ -35,7 +35,7 @@ jobs:
     if: github.event_name == 'push'
     needs: check-and-test
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 240
     env:
       CI: "true"
     steps:

@@ -103,7 +103,7 @@ def test_the_speed_figures_are_those_of_the_performance_page() -> None:
             for row in rows[:3]
         ]
 
-    measured = rates((ROOT / "docs/reference/performance.md").read_text("utf-8"), "### Worker commands")
+    measured = rates((ROOT / "docs/reference/performance.md").read_text("utf-8"), "## Beside other queues")
 
     for shown, row in zip(rates(README, "## Speed"), measured, strict=True):
         assert shown.items() <= row.items()

@@ -284,13 +284,14 @@ def test_senders_route_applies_to_the_task_of_another_application(app, client):
     app.conf.task_routes = {"library.*": {"queue": "images", "priority": 3}}
     app.conf.beat_schedule = {"resize": {"task": "library.resize", "schedule": 60}}
     library = Celery("library")
-    library.task(name="library.resize")(lambda: None)
+    library.task(name="library.resize", expires=30)(lambda: None)
     library.task(name="library.crop", queue="own")(lambda: None)
 
     jobs = [client.job(app.send_task(f"library.{name}").id) for name in ("resize", "crop")]
 
     assert [(job.queue, job.priority) for job in jobs] == [("images", 3), ("own", 3)]
-    assert app.load_schedules()["resize"][0].queue == "images"
+    scheduled, _ = app.load_schedules()["resize"]
+    assert (scheduled.queue, scheduled.expires_ms, scheduled.expires_at) == ("images", 30_000, None)
 
 
 def test_options_take_the_types_that_an_earlier_release_took(app):

@@ -78,7 +78,7 @@ def add_offsets(text: str, now: datetime) -> str:
 
 
 def _passes_midnight(first: str, last: str) -> bool:
-    """A smaller difference is more likely a mistake in the order."""
+    """True if the end is 12 hours or more before the start. With less, the user has probably swapped them."""
     start, end = _read_exact_time(first), _read_exact_time(last)
     return start is not None and end is not None and start - end >= _DAY / 2
 

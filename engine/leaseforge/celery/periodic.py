@@ -73,7 +73,7 @@ def _translate_entry(app: "Celery", name: str, entry: Mapping[str, Any]) -> tupl
         options["expires"] = None
     if _needs_call(app, entry):
         # A base class may take further options and arguments, so only the queue is read here.
-        queue = app.find_queue(entry["task"], entry.get("args"), entry.get("kwargs"), options)
+        queue = app.route_call(entry["task"], entry.get("args"), entry.get("kwargs"), options)["queue"]
         job = leaseforge.named_job(_BEAT_TASK, {"name": name}, queue=queue)
     else:
         job = app.create_job(entry["task"], entry.get("args"), entry.get("kwargs"), options)

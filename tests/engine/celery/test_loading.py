@@ -2,6 +2,7 @@
 
 import sys
 from datetime import timedelta
+from itertools import cycle
 from uuid import uuid4
 
 import pytest
@@ -292,6 +293,16 @@ def test_senders_route_applies_to_the_task_of_another_application(app, client):
     assert [(job.queue, job.priority) for job in jobs] == [("images", 3), ("own", 3)]
     scheduled, _ = app.load_schedules()["resize"]
     assert (scheduled.queue, scheduled.expires_ms, scheduled.expires_at) == ("images", 30_000, None)
+
+
+def test_senders_router_is_asked_once_for_the_task_of_another_application(app, client):
+    routes = cycle([{"queue": "first", "priority": 1}, {"queue": "second", "priority": 2}])
+    app.conf.task_routes = lambda *call, **more: next(routes)
+    Celery("library").task(name="library.resize")(lambda: None)
+
+    jobs = [client.job(app.send_task("library.resize").id) for _ in range(2)]
+
+    assert [(job.queue, job.priority) for job in jobs] == [("first", 1), ("second", 2)]
 
 
 def test_options_take_the_types_that_an_earlier_release_took(app):

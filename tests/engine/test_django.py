@@ -10,9 +10,10 @@ import pytest
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
 from django.test import override_settings
+from django.utils.functional import lazy
 from django.utils.safestring import mark_safe
 
-from leaseforge import BadInput, JobFailed, JobState, Schedule, Task, TaskError, Worker
+from leaseforge import BadInput, JobFailed, JobState, Schedule, Task, TaskError, Worker, task
 from leaseforge.client.default import redirect_to
 from leaseforge.django import Backend, task_job, task_options
 from leaseforge.django.adapter import Adapter
@@ -295,3 +296,11 @@ def test_alias_can_have_its_own_redis(tasks: Any, backend: Backend, databases: A
 def test_unknown_option_is_rejected() -> None:
     with pytest.raises(ImproperlyConfigured, match=r"no option 'retries'\. Use url, max_attempts"):
         Backend("default", {"OPTIONS": {"retries": 3}})
+
+
+def test_lazy_text_is_stored_as_text() -> None:
+    @task
+    def greet(name: str) -> str:
+        return f"Hello, {name}"
+
+    assert run_task(greet.job(lazy(mark_safe, str)("ada"))).result == "Hello, ada"

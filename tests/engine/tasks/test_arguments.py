@@ -222,12 +222,6 @@ def test_the_id_of_a_job_may_be_a_uuid() -> None:
     assert invite.using(id=UUID(int=7)).job("ada", 7).id == named_job("a", id=UUID(int=7)).id == str(UUID(int=7))
 
 
-def test_lazy_text_is_stored_as_text() -> None:
-    lazy_text = pytest.importorskip("django.utils.functional").lazy(Rendered, str)
-
-    assert run_task(invite.job(lazy_text("ada"), 7)).result == "ada 7"
-
-
 @pytest.mark.parametrize(
     ("options", "failures", "is_last"),
     [({}, 2, False), ({}, 3, True), ({"max_attempts": 1}, 0, True), ({"max_attempts": 0}, 50, False)],

@@ -43,7 +43,8 @@ def test_key_without_reason_and_end_warns_after_a_day(changes, opens):
     [
         ("1.0.0rc2", "1.0.0rc1", "ignores steps, expiry, paused keys and rates per key"),
         ("1.0.0rc3", "1.0.0rc2", "ignores tasks in classes and named signals"),
-        ("1.0.0", "1.0.0rc10", "lacks later fixes"),
+        ("1.0.0", "1.0.0rc3", "ignores guarded queues"),
+        ("1.0.1", "1.0.0", "lacks later fixes"),
         ("1.10.0", "1.9.0", "lacks later fixes"),
         ("1.0.0rc10", "1.0.0rc9", "lacks later fixes"),
         ("1.0.0rc3", "1.0.0", None),

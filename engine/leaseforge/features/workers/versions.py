@@ -10,6 +10,7 @@ from leaseforge.features.workers.model import WorkerInfo, WorkerState
 _FEATURES = {
     "1.0.0rc2": ("steps", "expiry", "paused keys", "rates per key"),
     "1.0.0rc3": ("tasks in classes", "named signals"),
+    "1.0.0": ("guarded queues",),
 }
 """The features that workers before each release ignore without an error."""
 _VERSION = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(?:(a|b|rc)(\d{1,9}))?")

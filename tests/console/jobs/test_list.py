@@ -68,6 +68,16 @@ async def test_the_query_selects_rows_and_counts(
     assert "data-select-row" not in page
 
 
+@pytest.mark.parametrize(("q", "has_hint"), [("state:failed+queue:mail+type:other", False), ("expired", True)])
+async def test_empty_list_explains_words_only_if_the_query_has_one(
+    viewer: Visitor, ids: dict[str, str], *, q: str, has_hint: bool
+) -> None:
+    text = words((await viewer.get(f"/console/jobs?q={q}")).text)
+
+    assert "No job matches" in text
+    assert ("A single word" in text) == has_hint
+
+
 async def test_typed_terms_join_the_query(viewer: Visitor) -> None:
     answer = await viewer.get("/console/jobs?q=tag:a&add=state:failed+tag:a")
 

@@ -122,7 +122,10 @@ async def _storm(store: Store, crew: Crew, chance: random.Random, *, jobs: int, 
             victim = workers.pop(0)
             os.kill(victim.pid, signal.SIGKILL)
             workers += crew.workers(1, lease_s=1.0, concurrency=4, LEASEFORGE_RETRY_DELAY="0.05")
-        await eventually(lambda: not producer.is_alive(), within_s=60)
+        # The producer shares one interpreter with all operators, so only its progress has a time limit.
+        for count in range(0, jobs, 200):
+            await eventually(lambda count=count: len(produced.acknowledged) > count)
+        await eventually(lambda: not producer.is_alive())
         for operator in team:
             operator.stop()
             operator.join()

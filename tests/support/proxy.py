@@ -1,6 +1,7 @@
 """A TCP proxy between a program and its Redis server that simulates network faults."""
 
 import contextlib
+import math
 import socket
 import threading
 import time
@@ -57,7 +58,7 @@ class Proxy:
     """Forwards connections to a port on this machine. Faults can be changed while it runs.
 
     latency_s: delays all data in both directions.
-    splits: sends every byte separately.
+    splits: sends every byte separately, and more than 1,000 bytes in 1,000 parts. A whole script would take seconds.
     mute: discards all data. The connections stay open.
     refuse: closes new connections at once.
     loses: the server executes these requests, but the reply is discarded and the connection closed. `lost` counts them.
@@ -159,8 +160,9 @@ class Proxy:
         if self.latency_s:
             time.sleep(self.latency_s)
         if self.splits:
-            for position in range(len(data)):
-                target.sendall(data[position : position + 1])
+            size = math.ceil(len(data) / 1000)
+            for position in range(0, len(data), size):
+                target.sendall(data[position : position + size])
         else:
             target.sendall(data)
 

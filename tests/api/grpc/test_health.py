@@ -144,7 +144,8 @@ async def test_reflection_calls_are_limited(address: str) -> None:
             await call.write(request)
             await call.read()
 
-        assert await refusal(stub.ServerReflectionInfo(iter([request])).read()) is grpc.StatusCode.UNAVAILABLE
+        # No request: the client reports INTERNAL if the refusal overtakes its write.
+        assert await refusal(stub.ServerReflectionInfo().read()) is grpc.StatusCode.UNAVAILABLE
         for call in opened:
             await call.done_writing()
             assert await call.read() is grpc.aio.EOF

@@ -25,6 +25,8 @@ pytestmark = pytest.mark.slow
 
 READY = Health(redis_ok=True, accepts_work=True)
 LATE_S = 0.6
+LONG_LEASE_S = 15.0
+"""A call may take a third of the lease. With this one, a pause of the machine does not count as an outage of Redis."""
 
 
 @pytest.fixture(autouse=True)
@@ -107,7 +109,7 @@ async def test_long_jobs_in_every_slot_are_work_and_no_fault(
             seen.append(worker.health())
             time.sleep(0.02)
 
-    async with a_worker(redis_url, in_thread, in_loop, concurrency=1) as worker:
+    async with a_worker(redis_url, in_thread, in_loop, concurrency=1, lease_s=LONG_LEASE_S) as worker:
         await enqueue(store, *many("in_loop" if blocks_the_loop else "in_thread", 1))
         if blocks_the_loop:
             await eventually(lambda: seen)
@@ -129,7 +131,7 @@ async def test_a_handler_that_blocks_the_loop_keeps_work_out_of_free_slots(store
             seen.append(worker.health())
             time.sleep(0.02)
 
-    async with a_worker(redis_url, blocks, concurrency=2) as worker:
+    async with a_worker(redis_url, blocks, concurrency=2, lease_s=LONG_LEASE_S) as worker:
         await eventually(lambda: worker.health() == READY)
         await enqueue(store, *many("blocks", 1))
         await eventually(lambda: seen)

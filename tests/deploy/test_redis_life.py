@@ -124,7 +124,10 @@ def info(platform):
 
 
 def kill_under_load(platform):
-    """Kills Redis while jobs arrive and run, and starts it. Returns the jobs that it had written to its file."""
+    """Kills Redis while jobs arrive and run, and starts it. Returns the jobs that it had accepted."""
+    # Otherwise Redis answers before it writes while the disk is busy, which the kill below would show only by chance.
+    with redis.Redis.from_url(platform.url("server"), decode_responses=True) as server:
+        assert server.config_get("appendfsync") == {"appendfsync": "always"}
     accepted, is_killed = [], threading.Event()
 
     def produce():
@@ -136,15 +139,12 @@ def kill_under_load(platform):
         producer = pool.submit(produce)
         try:
             eventually_sync(lambda: len(accepted) >= 200)
-            written = list(accepted)
-            # While the disk syncs, Redis keeps new writes in memory.
-            eventually_sync(lambda: info(platform)["aof_buffer_length"] == 0)
             platform.redis.stop(signal.SIGKILL)
         finally:
             is_killed.set()
         producer.result()
     platform.restart_redis()
-    return written
+    return accepted
 
 
 def fill_until_rewrite(platform):
@@ -179,10 +179,10 @@ def test_data_outlives_restart_crash_rewrite_and_restore(install, kind):
     platform.restart_redis()
     assert observe(platform, credentials) == before
 
-    written = kill_under_load(platform)
+    accepted = kill_under_load(platform)
     assert observe(platform, credentials) == before
     with Client(platform.url("producer")) as client:
-        assert [client.result(job_id, timeout=90) for job_id in written] == [None] * len(written)
+        assert [client.result(job_id, timeout=90) for job_id in accepted] == [None] * len(accepted)
 
     fill_until_rewrite(platform)
     credentials |= use(platform, "second")

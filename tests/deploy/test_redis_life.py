@@ -329,13 +329,34 @@ def test_check_and_console_warn_before_and_after_a_loss(install):
     assert "data at a restart" not in system_page()
 
 
-def test_failing_disk_is_not_reported_as_full_memory(install):
-    platform = install(Compose)
+def limit_disk(platform, *options):
+    """Starts Redis again, with room for 200 KB more in its append-only file."""
     size = sum(file.stat().st_size for file in platform.redis.data.glob("appendonlydir/*.incr.aof"))
     platform.redis.stop()
     limit = ["prlimit", f"--fsize={size + 200_000}", "sh", "-c", 'trap "" XFSZ; exec "$@"', "sh"]
-    platform.redis.start(replace(platform.container, command=[*limit, *platform.container.command]))
+    platform.redis.start(replace(platform.container, command=[*limit, *platform.container.command, *options]))
     eventually_sync(lambda: is_ready(platform))
+
+
+def test_full_disk_stops_redis_and_loses_no_accepted_job(install):
+    platform = install(Compose)
+    limit_disk(platform)
+
+    with Client(platform.url("producer"), timeout=1) as client:
+        accepted = client.enqueue("echo", queue="idle")
+        with pytest.raises(StoreUnavailable):
+            client.enqueue("echo", "x" * 500_000)
+    eventually_sync(lambda: not platform.redis.is_running)
+    assert "AOF write error" in platform.redis.process.output()
+
+    assert platform.redis.start(platform.container)
+    with Client(platform.url("producer")) as client:
+        assert client.job(accepted.id).state == "ready"
+
+
+def test_failing_disk_is_not_reported_as_full_memory(install):
+    platform = install(Compose)
+    limit_disk(platform, "--appendfsync", "everysec")
 
     with platform.server.client(platform.server.login()) as http, Client(platform.url("producer")) as client:
         with suppress(StoreFull):

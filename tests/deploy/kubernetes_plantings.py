@@ -260,5 +260,5 @@ PLANTED: dict[str, list[Planting]] = {
     "has_its_redis_elsewhere": [lambda all: all.extend(redis_of_base())],
     "runs_no_demo_tasks": [lambda all: container(all).update(args=["worker", "--demo"])],
     "says_that_it_is_production": [lambda all: settings(all, "leaseforge-server").pop("LEASEFORGE_ENVIRONMENT")],
-    "takes_images_from_a_registry": [lambda all: container(all).update(image="leaseforge-worker:1.0.0rc3")],
+    "takes_images_from_a_registry": [lambda all: container(all).update(image="leaseforge-worker:1.0.0")],
 }

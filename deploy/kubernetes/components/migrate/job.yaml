@@ -32,7 +32,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: migrate
-          image: leaseforge-server:1.0.0rc3
+          image: leaseforge-server:1.0.0
           args: [migrate, --wait, 5m]
           env:
             - name: LEASEFORGE_REDIS_URL_FILE

@@ -37,6 +37,7 @@ _FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=
 @click.option("--processes", type=click.IntRange(1, 64), default=1, help="Worker processes.")
 @click.option("--padding", type=click.IntRange(0, 100_000), default=0, help="Bytes to add to each payload.")
 @click.option("--append-only", is_flag=True, help="Write the append-only file in all rows, not only the headlines.")
+@click.option("--appendfsync", type=click.Choice(["everysec", "always"]), default="everysec", help="Redis's setting.")
 @click.option("--server", help="Server program, such as redis-server. The default is that of `leaseforge dev`.")
 @click.option("--environment", type=_FOLDER, default=".venv/peers", help="Where `make bench-peers` installs the peers.")
 def main(
@@ -48,6 +49,7 @@ def main(
     processes: int,
     padding: int,
     append_only: bool,
+    appendfsync: str,
     server: str | None,
     environment: Path,
 ) -> None:
@@ -71,12 +73,12 @@ def main(
 
         click.echo(f"{bench.name}, {os.cpu_count()} cores, load {os.getloadavg()[0]:.1f}, rounds: {rounds}")
         if headlines:
-            bench.raw.config_set("appendfsync", "everysec", "appendonly", "yes")
+            bench.raw.config_set("appendfsync", appendfsync, "appendonly", "yes")
             others = other_applications(environment)
             ours = [leaseforge_application(), *([leaseforge_application("before", before)] if before else [])]
             _compare_headlines(bench, headlines, ours + [others[n] for n in selected if n in others], scale, rounds)
         if workloads:
-            bench.raw.config_set("appendfsync", "everysec", "appendonly", "yes" if append_only else "no")
+            bench.raw.config_set("appendfsync", appendfsync, "appendonly", "yes" if append_only else "no")
             queues = [known[name] for name in selected if name in known]
             with start_runners(*([leaseforge("before", before)] if before else []), *queues) as runners:
                 _compare_queues(workloads, runners, rounds)

@@ -55,14 +55,13 @@ async def test_cancelled_callers_leave_no_answer_behind_for_others(live_queue: L
 
 async def test_callers_beyond_the_connections_wait_their_turn(live_queue: LiveQueue) -> None:
     numbered(live_queue, 1)
-    store = connect(live_queue.url, connections=2)
+    before = connections(live_queue)
 
-    infos = await asyncio.gather(*(store.run(get_queue(live_queue.name)) for _ in range(40)))
+    async with connect(live_queue.url, connections=2) as store:
+        infos = await asyncio.gather(*(store.run(get_queue(live_queue.name)) for _ in range(40)))
 
-    assert {info.name for info in infos} == {live_queue.name}
-    clients = [client for client in live_queue.raw.client_list() if client["db"] == live_queue.url.rpartition("/")[2]]
-    assert len(clients) <= 2 + 2  # and the two of `line` itself
-    await store.aclose()
+        assert {info.name for info in infos} == {live_queue.name}
+        assert len(connections(live_queue) - before) <= 2
 
 
 async def test_signs_of_life_wait_their_turn_too(live_queue: LiveQueue) -> None:
@@ -84,7 +83,7 @@ async def test_all_connections_end_with_the_store(live_queue: LiveQueue) -> None
         assert [job and job.id for job in found] == ids
 
     await store.aclose()
-    await eventually(lambda: connections(live_queue) == before)
+    await eventually(lambda: connections(live_queue) <= before)
 
 
 async def test_a_connection_the_server_has_closed_is_opened_anew_without_a_failure(live_queue: LiveQueue) -> None:
@@ -95,7 +94,7 @@ async def test_a_connection_the_server_has_closed_is_opened_anew_without_a_failu
 
     for client in connections(live_queue) - before:
         live_queue.raw.client_kill_filter(_id=client)
-    await eventually(lambda: connections(live_queue) == before)
+    await eventually(lambda: connections(live_queue) <= before)
     for _ in range(3):
         await asyncio.sleep(0)  # the loop hears of it
 
@@ -137,7 +136,7 @@ async def test_a_call_succeeds_at_once_after_the_server_restarted(kind: str, tmp
 
 
 def connections(live_queue: LiveQueue) -> set[str]:
-    """Ids of the server's connections to the test's database."""
+    """Ids of the connections to the test's database, including those that earlier tests left open."""
     return {
         client["id"] for client in live_queue.raw.client_list() if client["db"] == live_queue.url.rpartition("/")[2]
     }

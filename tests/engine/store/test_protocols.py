@@ -43,11 +43,13 @@ async def test_waiting_and_the_server_s_report_work(redis_url: str, protocol: in
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.one_server
 def test_a_connection_speaks_the_protocol_it_was_asked_for(redis_url: str, protocol: int) -> None:
-    with connect_sync(f"{redis_url}?protocol={protocol}") as store, redis.Redis.from_url(redis_url) as raw:
-        store.ping()
-        others = [client for client in raw.client_list() if client["cmd"] == "ping"]
+    with redis.Redis.from_url(redis_url) as raw:
+        last_id = raw.client_id()
+        with connect_sync(f"{redis_url}?protocol={protocol}") as store:
+            store.ping()
+            opened = [client for client in raw.client_list() if client["cmd"] == "ping" and int(client["id"]) > last_id]
 
-        assert str(protocol) in {client.get("resp") for client in others}
+    assert {client.get("resp") for client in opened} == {str(protocol)}
 
 
 @pytest.mark.one_server

@@ -89,8 +89,10 @@ async def test_a_lost_connection_is_told_and_the_next_wait_works(waiter: Store, 
 
 
 async def test_closing_the_store_closes_the_connection_that_waits_share(waiter: Store, live_queue: LiveQueue) -> None:
+    earlier = {client["id"] for client in live_queue.raw.client_list()}
+
     def count_connections() -> int:
-        return sum(client["cmd"] == "blpop" for client in live_queue.raw.client_list())
+        return sum(client["cmd"] == "blpop" and client["id"] not in earlier for client in live_queue.raw.client_list())
 
     for _ in range(2):
         await waiter.wait([live_queue.name], timeout_s=0.05)

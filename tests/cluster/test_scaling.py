@@ -1,4 +1,4 @@
-"""Ten queues drain on one primary and on three. Run with -s for the figures of docs/reference/performance.md."""
+"""Ten queues drain on one primary and on three. Run with -s to see the rates."""
 
 import asyncio
 import time

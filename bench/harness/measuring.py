@@ -49,15 +49,16 @@ class Meter:
 
     `python_us` is the CPU time of the given processes, or else of this one. `commands` counts all Redis commands,
     including those inside scripts. `scripts` counts script calls, which are the round trips.
+    For work that starts by itself, `starts_at` is the Unix time from which `seconds` counts.
     """
 
-    def __init__(self, bench: Bench, pids: Sequence[int] = ()) -> None:
+    def __init__(self, bench: Bench, pids: Sequence[int] = (), *, starts_at: float | None = None) -> None:
         self._bench = bench
         self._pids = pids
         self._polls = bench.polls
         self._server = _server(bench)
         self._python = self._python_cpu_s()
-        self._started = time.perf_counter()
+        self._started = time.perf_counter() + (0 if starts_at is None else starts_at - time.time())
 
     def stop(self, jobs: int) -> Figures:
         """Returns the results for the given number of jobs."""

@@ -74,10 +74,11 @@ class WorkerPromotion:
         """Runs the given number of jobs."""
         with workers(bench) as children:
             due = _schedule(bench, jobs)
+            # The worker may wake up before this process does, so the costs count from here.
+            meter = Meter(bench, children.pids, starts_at=due)
             if (remaining_s := due - time.time()) < 0:
                 raise WorkloadFailed("too busy: enqueueing took longer than the delay of the jobs")
             time.sleep(remaining_s)
-            meter = Meter(bench, children.pids)
             children.wait_for(jobs)
             figures = meter.stop(jobs)
         check_ended(bench, jobs)

@@ -1,7 +1,9 @@
 """A workload that loses jobs, leaves some or never ends is an error, whatever its figures."""
 
+import time
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import redis
@@ -13,9 +15,11 @@ from bench.harness.bare_loop import BareLoop, BareSpec
 from bench.harness.goals import Goal
 from bench.harness.measuring import Figures, Meter, Workload
 from bench.harness.server import QUEUE, Bench, WorkloadFailed
+from bench.workloads import drains
 from bench.workloads.filling import check_ended, check_enqueued, fill
 from leaseforge import Client, JobState
 from leaseforge.store.sync_store import SyncStore
+from tests.support import eventually_sync
 
 
 @pytest.fixture
@@ -152,3 +156,20 @@ def test_an_interrupted_run_keeps_what_it_measured(monkeypatch: pytest.MonkeyPat
     assert "short: FAILED: interrupted" in ended.output
     [file] = tmp_path.glob("*.json")
     assert '"per_second": 40.0' in file.read_text(encoding="utf-8")
+
+
+@pytest.mark.linux
+def test_promotion_counts_what_ran_before_the_benchmark_woke_up(bench, monkeypatch):
+    asleep = {}
+
+    def oversleep(_seconds):
+        meter = Meter(bench)
+        eventually_sync(lambda: bench.count(JobState.COMPLETED) == 20)
+        asleep.update(meter.stop(20))
+
+    monkeypatch.setattr(drains, "time", SimpleNamespace(time=time.time, sleep=oversleep))
+
+    figures = drains.WorkerPromotion()(bench, 20)
+
+    assert figures["scripts"] >= asleep["scripts"] > 0
+    assert figures["python_us"] > 0

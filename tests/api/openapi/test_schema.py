@@ -27,15 +27,14 @@ LEFT_OUT = (
     ("--exclude-checks", "positive_data_acceptance"),
 )
 
-# Schemathesis does not count 414 as a refusal. It also takes optional fields of a job for required ones, and
-# expects a refusal when they are missing.
+# Schemathesis does not count 414 as a refusal. With error feedback, it guesses from our error messages that
+# optional fields are required, and expects a refusal when they are missing.
 CONFIG = """
 [checks.negative_data_rejection]
 expected-statuses = [400, 401, 403, 404, 405, 406, 409, 414, 415, 422, 428, 429, "5xx"]
 
-[[operations]]
-include-path = ["/api/jobs", "/api/jobs/bulk", "/api/batches", "/api/batches/{job_id}/jobs"]
-checks.negative_data_rejection.enabled = false
+[phases.fuzzing.error-feedback]
+enabled = false
 """
 
 

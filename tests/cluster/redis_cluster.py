@@ -94,6 +94,24 @@ class OwnCluster:
                 node.cluster("MEET", "127.0.0.1", first.announced_port, first.server.config["cluster-port"])
         for node in self.nodes:
             eventually_sync(lambda node=node: _is_whole(node.client, len(self.nodes)), within_s=60)  # type: ignore[misc]  # bound at once
+        for node in self.nodes:
+            self._wait_until_all_reach(node)
+
+    def _wait_until_all_reach(self, receiver: Node) -> None:
+        """A new cluster reports `ok` before all its links are up, and drops what is published until then."""
+        senders: set[bytes] = set()
+        with receiver.client.pubsub() as pubsub:
+            pubsub.subscribe("links")
+
+            def all_were_heard() -> bool:
+                for node in self.nodes:
+                    node.client.publish("links", node.id)
+                while message := pubsub.get_message(timeout=0.01):
+                    if message["type"] == "message":
+                        senders.add(message["data"])
+                return len(senders) == len(self.nodes)
+
+            eventually_sync(all_were_heard, within_s=60)
 
 
 def slot_of(queue: str) -> int:

@@ -90,7 +90,8 @@ async def test_every_component_works(
             await store.run(enable_journal(max_entries=100_000, when_full="refuse"))
         server = start_api_server(processes, topology.url, PG_DSN=postgres.dsn(), ALERT_PRIVATE_HOSTS="127.0.0.1")
         worker = start_worker(processes, topology.url, "--demo", "--queues", "*")
-        with server.process, worker, server.client(server.login()) as client, serve_webhook() as webhook:
+        # The webhook closes last, because the server may send an alert until it stops.
+        with serve_webhook() as webhook, server.process, worker, server.client(server.login()) as client:
             api = Api(client)
             api("PUT", "/alerts/ops", url=webhook.url)
             await run_jobs(api)

@@ -37,7 +37,7 @@ async def drain(jobs: JobRunner, *, timeout_s: float, waits: asyncio.Task[None],
     slots.pause()
     slots.give_back_waiting()
     # A claim that was sent before may still bring jobs. Those that start may finish, the others are given back.
-    await _wait_until(lambda: not slots.reserved, _CLAIM_TIMEOUT_S)
+    await _wait_until(lambda: not any(loop.is_claiming for loop in jobs.claim_loops.values()), _CLAIM_TIMEOUT_S)
     slots.give_back_waiting()
     given_back = 0
     left_s = started + timeout_s - time.monotonic()

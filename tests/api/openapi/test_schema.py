@@ -29,12 +29,18 @@ LEFT_OUT = (
 
 # Schemathesis does not count 414 as a refusal. With error feedback, it guesses from our error messages that
 # optional fields are required, and expects a refusal when they are missing.
+# It also expects to find each job that a POST returned. But a purge removes jobs, and a repeated request still
+# returns its job, with the status `deleted` (test_jobs.py).
 CONFIG = """
 [checks.negative_data_rejection]
 expected-statuses = [400, 401, 403, 404, 405, 406, 409, 414, 415, 422, 428, 429, "5xx"]
 
 [phases.fuzzing.error-feedback]
 enabled = false
+
+[[operations]]
+include-path-regex = "/[{]job_id[}]"
+checks.ensure_resource_availability.enabled = false
 """
 
 

@@ -14,6 +14,7 @@ from types import CodeType, FrameType
 
 from leaseforge.tasks.context import Interrupted
 from leaseforge_worker.jobs.own_code import is_application_code
+from leaseforge_worker.runtime.frames import thread_frames
 from leaseforge_worker.runtime.safe_points import is_bytecode_known, is_safe, offsets
 
 _CALLBACK_PATIENCE_S = 0.25
@@ -63,7 +64,7 @@ def request(thread_id: int, reason: str, task_module: str, root: FrameType | Non
         due = _due[thread_id] = _Due(reason, task_module, root)
         if not find_obstacle():
             _start_watching(thread_id)
-            _watch_stack(due, sys._current_frames()[thread_id])
+            _watch_stack(due, thread_frames(thread_id))
 
 
 def withdraw(thread_id: int) -> bool:
@@ -74,8 +75,8 @@ def withdraw(thread_id: int) -> bool:
         return due is not None
 
 
-def _watch_stack(due: _Due, top: FrameType) -> None:
-    for frame, _ in walk_stack(top):
+def _watch_stack(due: _Due, frames: list[FrameType]) -> None:
+    for frame in frames:
         if due.may_stop_in(frame):
             _watch(due, frame)
 
@@ -213,7 +214,7 @@ else:
     def _start_tracing(_object: object, frame: FrameType, _event: int, _argument: object) -> int:
         """Runs in the interrupted thread. It cannot raise through ctypes, so it installs a tracer that can."""
         if due := _due.get(threading.get_ident()):
-            _watch_stack(due, frame)
+            _watch_stack(due, [caller for caller, _ in walk_stack(frame)])
         sys.settrace(_trace)
         return 0
 

@@ -1,13 +1,13 @@
 """Formats where the code of a running attempt is, like a traceback. Callable from any thread."""
 
 import asyncio
-import sys
 from collections.abc import Iterator
-from traceback import StackSummary, walk_stack
+from traceback import StackSummary
 from types import FrameType
 from typing import Any
 
 from leaseforge_worker.jobs.job import ClaimedJob
+from leaseforge_worker.runtime.frames import awaitable_frame, thread_frames
 
 _MAX_FRAMES = 100
 _MAX_THREADS = 5
@@ -27,8 +27,7 @@ def format_job(job: ClaimedJob, loop_thread_id: int) -> str:
 
 def format_thread(thread_id: int, title: str) -> str:
     """The stack of a thread, from the task inwards."""
-    frame = sys._current_frames().get(thread_id)  # documented, despite its name
-    return "" if frame is None else _format(title, [frame for frame, _ in walk_stack(frame)][::-1])
+    return _format(title, thread_frames(thread_id)[::-1])
 
 
 def format_coroutine(task: asyncio.Task[Any], loop_thread_id: int) -> str:
@@ -39,7 +38,7 @@ def format_coroutine(task: asyncio.Task[Any], loop_thread_id: int) -> str:
 
 
 def _awaiting_frames(awaitable: object) -> Iterator[FrameType]:
-    while (frame := getattr(awaitable, "cr_frame", None) or getattr(awaitable, "gi_frame", None)) is not None:
+    while (frame := awaitable_frame(awaitable)) is not None:
         yield frame
         awaitable = getattr(awaitable, "cr_await", None) or getattr(awaitable, "gi_yieldfrom", None)
 

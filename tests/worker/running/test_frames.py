@@ -45,7 +45,7 @@ def read_while_the_thread_moves(read, allocations):
         if threading.current_thread() is not thread:
             gc.callbacks.clear()
             may_go_on.release()
-            arrived.acquire()
+            arrived.acquire(timeout=0.05)  # since Python 3.12, the thread waits for the end of `request`
 
     thread = threading.Thread(target=work, daemon=True)
     thread.start()

@@ -4,6 +4,7 @@ import gc
 import multiprocessing
 import sys
 import threading
+import weakref
 
 import pytest
 
@@ -111,3 +112,25 @@ def test_a_fork_collects_garbage_and_reads_frames_although_another_thread_was_re
     reader.join()
 
     assert wait_for_exit(process) == 0
+
+
+def test_reading_a_stack_does_not_keep_the_variables_of_a_thread_alive():
+    references, meet = [], threading.Barrier(2)
+
+    def work():
+        variable = threading.Event()
+        references.append(weakref.ref(variable))
+        meet.wait()
+        meet.wait()
+
+    thread = threading.Thread(target=work)
+    thread.start()
+    meet.wait()
+    gc.disable()
+    try:
+        assert thread_frames(thread.ident)
+        meet.wait()
+        thread.join()
+        assert references[0]() is None
+    finally:
+        gc.enable()

@@ -16,8 +16,8 @@ _is_paused = False
 def thread_frames(thread_id: int) -> list[FrameType]:
     """The frames of a thread, innermost first. Empty if it has ended."""
     with _without_collection():
-        tops = sys._current_frames()  # documented, despite its name
-        return [frame for frame, _ in walk_stack(tops[thread_id])] if thread_id in tops else []
+        top = sys._current_frames().get(thread_id)  # documented, despite its name
+        return [] if top is None else [frame for frame, _ in walk_stack(top)]
 
 
 def awaitable_frame(awaitable: object) -> FrameType | None:

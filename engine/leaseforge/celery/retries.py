@@ -55,7 +55,7 @@ def create_retry(
         arguments = placeholders(*arguments)
     translated = translate.job_options(task.app.conf, merged)
     others = sorted(name for name in translated.keys() - _SAME_JOB_OPTIONS if translated[name] != kept.get(name))
-    others += _changed_keys(task, attempt, arguments, merged) if is_changed else []
+    others += _changed_keys(task, attempt, arguments, merged["key"]) if is_changed else []
     if others and not (ctx.job.is_child or ctx.job.batch or ctx.cancelled):
         attempt.next_job, changes = _create_follow_up(task, attempt, arguments, merged), {}
     else:
@@ -85,14 +85,16 @@ def _kept_options(task: "Task", attempt: Attempt) -> dict[str, Any]:
     }
 
 
-def _changed_keys(task: "Task", attempt: Attempt, arguments: _Arguments, options: dict[str, Any]) -> list[str]:
+def _changed_keys(task: "Task", attempt: Attempt, arguments: _Arguments, call_key: Any) -> list[str]:
     """Returns those of the options `unique` and `key` whose function gives another value for the new arguments."""
-    fields = {"unique": "unique_key", "key": "key"}
-    computed = [name for name in fields if callable(task.task_options.get(name))]
-    if not computed:
+    own_task = task.leaseforge_task
+    if not callable(own_task.unique) and not callable(own_task.key):
         return []
-    new, old = task.caller.create_job(*arguments, options), attempt.ctx.job
-    return [name for name in computed if getattr(new, fields[name]) != getattr(old, fields[name])]
+    # From the payload, because the task may have changed its arguments in place.
+    old = own_task.create_job(decode_result(attempt.ctx.payload) or {}, {"key": call_key})
+    new = task.caller.create_job(*arguments, {"key": call_key})
+    changes = {"unique": new.unique_key != old.unique_key, "key": new.key != old.key}
+    return [name for name, is_changed in changes.items() if is_changed]
 
 
 def _create_follow_up(
@@ -100,7 +102,8 @@ def _create_follow_up(
 ) -> leaseforge.NewJob:
     retries, limit = task.request.retries + 1, attempt.max_retries
     meta = {"id": attempt.meta.get("id", attempt.ctx.job_id), "retries": retries, "sets_limit": True}
-    job = task.caller.create_job(*arguments, {"tags": attempt.ctx.job.tags, **options, META: meta})
+    options = {"tags": attempt.ctx.job.tags, **options, META: meta}
+    job = task.caller.create_job(*arguments, options, can_debounce=not options["countdown"])
     job.options = replace(job.options, max_attempts=translate.max_attempts(None if limit is None else limit - retries))
     return job
 

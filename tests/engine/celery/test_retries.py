@@ -9,6 +9,7 @@ import leaseforge
 from leaseforge import Steps
 from leaseforge.celery import signals
 from leaseforge.celery.exceptions import MaxRetriesExceededError, SoftTimeLimitExceeded
+from leaseforge.core.transitions.job_actions import promote_job
 from leaseforge.testing import run_task
 from leaseforge_worker.jobs.outcomes import failure_from
 from tests.engine.celery.support import run_jobs
@@ -206,21 +207,101 @@ def test_thread_is_retried_automatically_only_after_a_soft_limit(app, limits, st
 
 
 def test_retry_with_other_arguments_frees_the_unique_key_of_the_first_ones(app, client):
+    @app.task(bind=True, unique=lambda page: page)
+    def crawl(self, page):
+        if page == "a":
+            raise self.retry(args=["b"], countdown=3600)
+
+    first = crawl.delay("a")
+    leaseforge.Worker([app]).run_until_idle()
+
+    assert first.state == "RETRY"
+    [follow_up] = client.jobs("state:scheduled")
+    assert crawl.delay("b").id == follow_up.id
+    assert crawl.delay("a").id not in (first.id, follow_up.id)
+
+
+def test_retry_is_dropped_if_another_job_holds_its_new_unique_key(app, client):
     pages = []
 
     @app.task(bind=True, unique=lambda page: page)
     def crawl(self, page):
         pages.append(page)
-        if len(pages) == 1:
-            raise self.retry(args=["b"], countdown=3600)
+        if page == "a":
+            raise self.retry(args=["b"])
 
-    crawl.delay("a")
+    holder, first = crawl.apply_async(["b"], countdown=3600), crawl.delay("a")
     leaseforge.Worker([app]).run_until_idle()
-    crawl.delay("a")
-    crawl.delay("b")
     run_jobs(app)
 
-    assert pages == ["a", "a", "b"]
+    assert (pages, holder.state, first.state) == (["a", "b"], "SUCCESS", "PENDING")
+
+
+def site_of(page):
+    return page["site"]
+
+
+@pytest.fixture(
+    params=[
+        {"key": site_of},
+        {"unique": site_of},
+        {"unique": site_of, "debounce": 5, "debounce_for": 20},
+        {"key": site_of, "unique": "only"},
+    ],
+    ids=" and ".join,
+)
+def crawl(app, request):
+    @app.task(bind=True, **request.param)
+    def crawl(self, page, changes, options):
+        if not self.request.retries:
+            page.update(changes)  # so the first arguments are gone
+            raise self.retry(args=[page, {}, {}], countdown=3600, **options)
+        return page
+
+    return crawl
+
+
+@pytest.mark.parametrize(
+    ("changes", "options", "jobs"),
+    [({"number": 2}, {}, 1), ({"site": "b"}, {}, 2), ({}, {"tags": ["again"]}, 2), ({}, {"queue": "slow"}, 2)],
+)
+def test_retry_of_a_task_with_a_computed_key_gives_its_result(app, client, crawl, changes, options, jobs):
+    page = {"site": "a", "seen": datetime(2026, 1, 1, tzinfo=UTC)}
+
+    result = crawl.delay(page, changes, options)
+    run_jobs(app, queues=["celery", "slow"])
+
+    assert result.get(timeout=10) == page | changes
+    assert len(list(client.jobs("state:completed"))) == jobs
+
+
+@pytest.mark.parametrize("changes", [{"number": 2}, {"site": "b"}])
+def test_eager_retry_of_a_task_with_a_computed_key_gives_its_result(crawl, changes):
+    assert crawl.apply([{"site": "a"}, changes, {}]).get() == {"site": "a"} | changes
+
+
+def test_retry_keeps_the_key_that_the_call_gave(app, client):
+    @app.task(bind=True, key=lambda page: page)
+    def crawl(self, page):
+        if page == "a":
+            raise self.retry(args=["b"])
+
+    crawl.apply_async(["a"], key="chosen")
+    run_jobs(app)
+
+    assert [(job.key, job.attempts) for job in client.jobs("state:completed")] == [("chosen", 2)]
+
+
+def test_follow_up_of_a_debounced_task_waits_for_its_countdown(app, client, sync_store):
+    @app.task(bind=True, unique=lambda page: page, debounce=5)
+    def crawl(self, page):
+        raise self.retry(args=["b"], countdown=3600)
+
+    sync_store.run(promote_job(crawl.delay("a").id, action_id="run now"))
+    leaseforge.Worker([app]).run_until_idle()
+
+    [follow_up] = client.jobs("state:scheduled")
+    assert follow_up.due_at - follow_up.created_at == timedelta(hours=1)
 
 
 def test_child_with_an_expiry_keeps_its_steps_when_its_parent_is_retried(app, client):

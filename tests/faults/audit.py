@@ -33,6 +33,7 @@ _OF_QUEUES = (
     "claim:",
     "lost:",
     "crashed",
+    "poison:",
     "index:",
     "schedule:",
     "runs:",
@@ -40,7 +41,7 @@ _OF_QUEUES = (
     "held:",
     "slots:",
 )
-_MORTAL = ("stats:", "idem:", "unique:", "claim:", "lost:", "crashed")
+_MORTAL = ("stats:", "idem:", "unique:", "claim:", "lost:", "crashed", "poison:")
 """Keys that must go by themselves, whatever happens to who made them."""
 _OF_SYSTEM = (
     "schema",

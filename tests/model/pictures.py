@@ -261,7 +261,7 @@ class _Reader:
                 number, fence, ids = msgspec.msgpack.decode(value, type=tuple[int, int, list[str]])
                 leases = tuple((job_id, f"{fence + n}.{rest}") for n, job_id in enumerate(ids))
                 self._picture.claims[rest] = (number, leases, at)
-            case "lost" | "crashed":
+            case "lost" | "crashed" | "poison":
                 pass  # the histories of the jobs say the same
             case _:
                 raise AssertionError(f"a key of no known kind: {kind}:{rest}")

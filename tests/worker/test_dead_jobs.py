@@ -24,6 +24,7 @@ from leaseforge_worker.jobs.error_copies import copy_error, rebuild_error
 from leaseforge_worker.monitoring.monitor import Monitor
 from tests.support import eventually
 from tests.support.leaseforge_processes import LEASEFORGE
+from tests.support.proxy import calls_of, never, proxied
 from tests.support.sentry import SENTRY_SETUP, sentry_events
 from tests.worker.builders import Clock, claimed, claimed_job, exchanged
 from tests.worker.workers import a_worker, all_ended, ended, enqueue
@@ -234,8 +235,8 @@ def test_a_dead_job_is_reported_although_the_first_reply_was_lost():
     assert recorder.metrics.attempts.of(job.claim.queue, job.claim.type).error == 1
 
 
-@pytest.mark.parametrize("is_running", [False, True], ids=["found at the start", "found later"])
-async def test_a_job_that_killed_its_workers_is_reported_once(store, redis_url, caplog, is_running):
+async def claim_for_the_last_time(store, *, lease_ms):
+    """Returns the id of a running job that becomes poison when its lease ends."""
     [job_id] = await enqueue(store, new_job("kills"))
     numbers = itertools.count(1)
 
@@ -249,7 +250,13 @@ async def test_a_job_that_killed_its_workers_is_reported_once(store, redis_url, 
     for _ in range(MAX_RECOVERIES):
         await eventually(partial(is_claimed, 1))
         await eventually(is_recovered)
-    await eventually(partial(is_claimed, 500 if is_running else 1))
+    await eventually(partial(is_claimed, lease_ms))
+    return job_id
+
+
+@pytest.mark.parametrize("lease_ms", [1, 500], ids=["found at the start", "found later"])
+async def test_a_job_that_killed_its_workers_is_reported_once(store, redis_url, caplog, lease_ms):
+    job_id = await claim_for_the_last_time(store, lease_ms=lease_ms)
 
     async with a_worker(redis_url, log_in), a_worker(redis_url, log_in):
         await eventually(lambda: " is dead" in caplog.text)
@@ -257,3 +264,18 @@ async def test_a_job_that_killed_its_workers_is_reported_once(store, redis_url, 
     [record] = [record for record in caplog.records if record.name == DEAD_JOBS_LOGGER]
     assert (record.job_id, record.type, record.queue) == (job_id, "kills", "default")
     assert record.exc_text.startswith("poison: a job of type kills lost its lease too often")
+
+
+@pytest.mark.parametrize("lease_ms", [1, 500], ids=["found at the start", "found later"])
+@pytest.mark.one_server
+async def test_a_poison_job_is_reported_although_the_reply_of_its_sweep_was_lost(store, redis_url, caplog, lease_ms):
+    job_id = await claim_for_the_last_time(store, lease_ms=lease_ms)
+
+    with proxied(redis_url) as (proxy, url):
+        proxy.loses = calls_of("sweep")
+        async with a_worker(url, log_in) as worker:
+            await ended(store, job_id)
+            proxy.loses = never
+            await eventually(lambda: " is dead" in caplog.text and "sweep" in worker.meters.calls)
+
+    assert [record.job_id for record in caplog.records if record.name == DEAD_JOBS_LOGGER] == [job_id]

@@ -227,6 +227,27 @@ async def test_queues_are_swept_if_their_idle_check_fails(error: Exception) -> N
     assert [call.script.name for call in harness.store.calls] == ["check_idle"] + ["sweep"] * 10
 
 
+async def test_a_sweep_is_repeated_only_until_it_is_answered() -> None:
+    harness = SweeperHarness(StoreUnavailable("away"), SweepResult(0, 0, 0, 0, None, True), QUIET, QUIET)
+
+    await harness.work_on(3)
+
+    lost, repeated, *later = [call.args for call in harness.store.calls]
+    assert repeated == lost
+    assert len({lost, *later}) == 3
+
+
+async def test_an_unanswered_sweep_is_repeated_although_its_queue_has_become_idle() -> None:
+    harness = SweeperHarness(*[True] * 9, False, StoreUnavailable("away"), *[True] * 10, QUIET, queues=MANY)
+
+    await harness.sweeper.run_once()
+    harness.clock.now += 2
+    await harness.sweeper.run_once()
+
+    assert [call.script.name for call in harness.store.calls] == (["check_idle"] * 10 + ["sweep"]) * 2
+    assert not harness.monitor.redis_status.degraded
+
+
 async def test_a_timer_that_fires_early_does_not_delay_a_due_job(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = SweeperHarness(due_in(500), QUIET)
     pauses: list[float] = []

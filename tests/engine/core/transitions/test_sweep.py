@@ -3,9 +3,9 @@
 import pytest
 
 from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.core.transitions.worker import Outcome, check_idle_call
+from leaseforge.core.transitions.worker import Outcome, PoisonJob, check_idle_call, sweep_call
 from leaseforge.model.validation import new_job
-from tests.support.live_queue import LiveQueue
+from tests.support.live_queue import LEASE_MS, LiveQueue
 
 
 def test_a_sweep_of_a_queue_that_is_not_there_finds_nothing(live_queue: LiveQueue) -> None:
@@ -25,6 +25,20 @@ def test_the_next_due_job_is_told_whichever_set_it_waits_in(live_queue: LiveQueu
 
     live_queue.make_due(scheduled, at_ms=live_queue.now_ms() + 9000)
     assert 0 < (live_queue.sweep().next_due_ms or 0) <= 9000
+
+
+def test_only_a_repeated_call_gets_the_poison_jobs_of_its_earlier_tries(live_queue: LiveQueue) -> None:
+    ids = live_queue.add_many(2)
+    live_queue.claim(2)
+    call = sweep_call(live_queue.name, max_recoveries=0, lease_cap_ms=LEASE_MS)
+    for job_id in ids:
+        live_queue.expire(job_id)
+        live_queue.run(call)
+
+    assert live_queue.sweep().poison == ()
+    assert live_queue.run(call).poison == tuple(PoisonJob(job_id, "work", 1) for job_id in ids)
+    [key] = live_queue.raw.scan_iter(live_queue.key("poison:*"))
+    assert live_queue.raw.ttl(key) > 0
 
 
 def test_follow_ups_that_wait_for_their_queues_are_counted(live_queue: LiveQueue) -> None:

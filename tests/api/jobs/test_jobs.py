@@ -330,6 +330,20 @@ async def test_a_deleted_job_is_gone(client: Client, admin: dict[str, str]) -> N
     assert (await client.delete(f"/api/jobs/{job['id']}", headers=admin)).status_code == 404
 
 
+@pytest.mark.parametrize("part", ["", "/log", "/steps"])
+async def test_a_deleted_job_is_not_found_until_it_is_restored(
+    client: Client, admin: dict[str, str], part: str
+) -> None:
+    job = (await client.post("/api/jobs", json=JOB, headers=admin)).json()
+    path = f"/api/jobs/{job['id']}"
+
+    await client.delete(path, headers=admin)
+    assert (await client.get(path + part, headers=admin)).status_code == 404
+
+    await client.post(f"{path}/restore", headers=admin)
+    assert (await client.get(path + part, headers=admin)).status_code == 200
+
+
 async def test_a_running_job_is_not_deleted(client: Client, admin: dict[str, str], store: Store) -> None:
     claimed = await claim_job(store)
 

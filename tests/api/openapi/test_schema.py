@@ -31,6 +31,7 @@ LEFT_OUT = (
 # optional fields are required, and expects a refusal when they are missing.
 # It also expects to find each job that a POST returned. But a purge removes jobs, and a repeated request still
 # returns its job, with the status `deleted` (test_jobs.py).
+# And it expects a deleted job to stay away, even after it has restored the job. test_jobs.py checks both cases.
 CONFIG = """
 [checks.negative_data_rejection]
 expected-statuses = [400, 401, 403, 404, 405, 406, 409, 414, 415, 422, 428, 429, "5xx"]
@@ -41,6 +42,7 @@ enabled = false
 [[operations]]
 include-path-regex = "/[{]job_id[}]"
 checks.ensure_resource_availability.enabled = false
+checks.use_after_free.enabled = false
 """
 
 

@@ -145,7 +145,9 @@ def shown(page: str, absent: set[str]) -> dict[str, tuple[str, frozenset[str]]]:
 @pytest.mark.parametrize("part", ["server", "worker", "parent"])
 def test_the_document_lists_what_each_process_tells(installation: Installation, part: str) -> None:
     pages = installation.pages()
-    url = {"server": installation.servers[0], "worker": installation.workers[0], "parent": installation.parent}[part]
+    # Not every worker has run a task: one may have claimed only the jobs without a handler.
+    worker = next(url for url in installation.workers if "leaseforge_task_duration_seconds_count" in pages[url])
+    url = {"server": installation.servers[0], "worker": worker, "parent": installation.parent}[part]
     expected = documented(HEADINGS[part])
     absent = {"leaseforge_loop_crashes"}
     if part == "worker":  # the manual leaves out old names

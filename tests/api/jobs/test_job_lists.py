@@ -113,6 +113,7 @@ async def test_filters_are_combined(client: Client, admin: dict[str, str], store
     at = since.isoformat()
     assert await found(error="NO SUCH address", type="echo", queue="mail", finished_since=at) == [dead]
     assert await found(error="valueerror", created_since=at, priority_from=0, priority_to=0) == [dead]
+    assert await found(error="valueerror", priority_from="0.0") == [dead]
     assert await found(error="%") == []
     assert await found(finished_until=at) == []
     group = (await client.get(f"/api/jobs/{dead}", headers=admin)).json()["group"]
@@ -153,6 +154,7 @@ async def test_a_producer_finds_its_own_jobs_only(client: Client, bearer: Bearer
         "tag=" + "x" * 65,
         "error=" + "x" * 257,
         "priority_from=x",
+        "priority_from=0.5",
         "priority_to=99999999999",
         "created_since=yesterday",
         "finished_until=soon",

@@ -4,6 +4,7 @@ Schemathesis makes them and checks each answer: no fault, the status and the bod
 refused, right data taken.
 """
 
+import shutil
 import subprocess
 import sys
 import time
@@ -33,6 +34,8 @@ LEFT_OUT = (
 # returns its job, with the status `deleted` (test_jobs.py).
 # And it expects a deleted job to stay away, even after it has restored the job. test_jobs.py checks both cases.
 CONFIG = """
+hooks = "hooks.py"
+
 [checks.negative_data_rejection]
 expected-statuses = [400, 401, 403, 404, 405, 406, 409, 414, 415, 422, 428, 429, "5xx"]
 
@@ -53,6 +56,7 @@ def examine(api_server: SharedServer, folder: Path, *options: str, within_s: flo
         headers = {"Authorization": f"Bearer {client.post('/api/tokens', json=asked).json()['token']}"}
         (folder / "openapi.json").write_text(client.get("/api/openapi.json").text, encoding="utf-8")
     (folder / "schemathesis.toml").write_text(CONFIG, encoding="utf-8")
+    shutil.copy(Path(__file__).with_name("hooks.py"), folder)
     server = api_server.process.process
     before = len(server.output())
 

@@ -160,6 +160,7 @@ def test_addresses_that_releases_print_still_exist(name: str) -> None:
 
 
 def test_this_release_has_notes_and_a_layout_version() -> None:
-    assert f"\n## [{PROJECT['version']}]" in read("CHANGELOG.md")
+    release = "Unreleased" if ".dev" in PROJECT["version"] else PROJECT["version"]
+    assert f"\n## [{release}]" in read("CHANGELOG.md")
     layouts = dict(re.findall(r"^\| (\S+) \| (\d+) \|$", read("docs/upgrading.md"), re.MULTILINE))
-    assert layouts.get("unreleased", layouts[PROJECT["version"]]) == str(LAYOUT_VERSION)
+    assert layouts[release.lower()] == str(LAYOUT_VERSION)

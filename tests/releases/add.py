@@ -131,6 +131,9 @@ def _use_release(code: Path, env: Mapping[str, str], url: str, dsn: str) -> dict
             if (code / "engine/leaseforge/celery").exists():
                 with start_worker(start, url, "release_celery_app", "--queues", "celery", env=env):
                     recording.add_celery_jobs(env)
+            if (code / "worker/leaseforge_worker/queue_guards.py").exists():
+                with start_worker(start, url, "release_tasks", "--queues", "pages", "--guarded-queues", "*", env=env):
+                    recording.add_changed_retry_and_foreign_job()
             recording.add_views()
             if dsn:
                 recording.wait("/api/system/health", lambda health: health["journal"]["waiting_changes"] == 0)

@@ -203,6 +203,11 @@ class Recording:
 
         self.wait("/api/queues/celery", is_settled)
 
+    def add_changed_retry_and_foreign_job(self) -> None:
+        """Needs a worker that guards the queue `pages`."""
+        self.enqueue("changed-retry", "crawl", "pages", until="retrying", payload={"page": 1})
+        self.enqueue("foreign", "echo", "pages", until="dead")
+
     def add_limited_accounts(self) -> None:
         account = {"roles": ["operator"], "password": PASSWORD}
         self.send("POST", "/api/users", account | {"username": "mia", "queues": ["mail"]})

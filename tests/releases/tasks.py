@@ -1,10 +1,10 @@
-"""The tasks that write the dumps. They use only what every release has."""
+"""The tasks that write the dumps. Every release can import them."""
 
 import asyncio
 import time
 from typing import Any
 
-from leaseforge import Context, PermanentFailure, task
+from leaseforge import Context, PermanentFailure, Retry, task
 
 
 @task
@@ -39,3 +39,11 @@ async def fail(ctx: Context) -> None:
 async def hang(ctx: Context) -> None:
     ctx.progress(40, "page 3 of 7")
     await asyncio.sleep(3600)
+
+
+@task(queue="pages")
+async def crawl(page: int) -> int:
+    """Needs 1.0.0. Its pause is over when a dump is loaded."""
+    if page == 1:
+        raise Retry(payload={"page": 2}, after=300, counts=False)
+    return page

@@ -195,3 +195,14 @@ def test_unfinished_work_goes_on(upgraded):
     assert (fixed["retry_delay_seconds"], fixed["max_retry_delay_seconds"]) == (40, 40)
     with raw_client(upgraded.redis_url) as client:
         assert not client.exists("lf:{idle}:unique:report-7")
+
+
+def test_a_changed_retry_runs_with_its_new_payload(upgraded):
+    if "changed-retry" not in upgraded.facts["jobs"]:
+        assert upgraded.http.get("/api/queues/pages").status_code == 404
+        return
+    with start_worker(upgraded.start, upgraded.redis_url, "tests.releases.tasks", "--queues", "pages"):
+        eventually_sync(lambda: upgraded.job("changed-retry")["status"] == "completed", within_s=30)
+
+    job = upgraded.job("changed-retry")
+    assert (job["result"], job["attempts"]) == (2, 2)

@@ -155,6 +155,14 @@ _KINDS: Mapping[type[Exception], ErrorKind] = {
         hides_message=True,
         retry_after_s=2,
     ),
+    errors.StoreReadOnly: ErrorKind(
+        503,
+        "store-unavailable",
+        "Redis is not available",
+        "Redis is read-only: its address leads to a replica. Finish the failover. Repeating a request is safe.",
+        hides_message=True,
+        retry_after_s=2,
+    ),
     errors.ReplicasUnavailable: ErrorKind(
         503,
         "store-unavailable",

@@ -1,6 +1,7 @@
 """Probes and metrics for orchestrators and Prometheus. They need no login."""
 
 import asyncio
+from contextlib import suppress
 from typing import Any
 
 from litestar import Request, Response, Router, get
@@ -19,6 +20,7 @@ from leaseforge_auth.errors import NotAuthenticated
 
 # Probes must answer quickly even if Redis hangs.
 PATIENCE_S = 2.0
+_ROLE_TIMEOUT_S = 0.5
 
 
 @get("/livez", sync_to_thread=False, **public())
@@ -39,11 +41,14 @@ async def health(store: StoreDep) -> Response[Health]:
 async def ready(request: Request[Any, Any, Any], store: StoreDep) -> Response[Health]:
     """Fails with 503 if Redis is not available or the server is stopping.
 
-    While jobs cannot be copied to Postgres, the server is ready but `degraded`.
+    While Redis is read-only or jobs cannot be copied to Postgres, the server is ready but `degraded`. So operators
+    still reach the console, which names the cause.
     """
     answer, state = await _health(store, "ready"), request.app.state
     if state.stop.is_set():
         return Response(Health("stopping", answer.content.redis), status_code=503)
+    if answer.content.redis == "ok" and await _is_read_only(store):
+        return Response(Health("degraded", "read-only"))
     if answer.content.redis == "ok" and state.journal is not None and state.journal.error:
         return Response(Health("degraded", "ok", "failing"))
     return answer
@@ -72,6 +77,14 @@ async def _health(store: Store, word: str) -> Response[Health]:
     except (StoreError, TimeoutError):
         return Response(Health("unavailable", "unreachable"), status_code=503)
     return Response(Health(word, "ok"))
+
+
+async def _is_read_only(store: Store) -> bool:
+    if store.address.kind == "single":  # Sentinels and clusters name only primaries
+        with suppress(StoreError, TimeoutError):
+            async with asyncio.timeout(_ROLE_TIMEOUT_S):
+                return (await store.info()).get("role") == "slave"
+    return False
 
 
 probes_router = Router("/", route_handlers=[livez, health, ready, metrics], include_in_schema=False)

@@ -39,7 +39,7 @@ class Stats(Struct, frozen=True):
 
 
 class Health(Struct, frozen=True):
-    """State of this process and of its connection to Redis (`ok` or `unreachable`).
+    """State of this process and of its connection to Redis (`ok`, `read-only` or `unreachable`).
 
     `journal` is `failing` while this server cannot copy jobs to Postgres, otherwise it is missing.
     """

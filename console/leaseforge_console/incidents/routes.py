@@ -66,7 +66,7 @@ def open_page(snapshot: Snapshot, records: list[IncidentRecord], *, identity: Id
     unstored = [
         incident
         for incident in snapshot.incidents
-        if incident.kind == "replicas_missing" and incident.key not in snapshot.incident_records
+        if incident.kind in ("replicas_missing", "read_only") and incident.key not in snapshot.incident_records
     ]
     pager = offset_pager("/incidents", offset, PAGE_SIZE, len(records), "incident")
     return IncidentsPage(sorted(records, key=order)[offset : offset + PAGE_SIZE], pager, False, unstored)

@@ -71,6 +71,12 @@ def _check_server(report: ServerReport, address: str) -> Iterator[Incident]:
     warning = partial(Incident, action=SEE_SYSTEM, subject=address)
     critical = partial(warning, is_critical=True)
     memory = report.memory
+    if report.role == "slave":
+        cause = (
+            "Its address leads to a replica. Jobs cannot be enqueued, start or end. Healthy workers may show as "
+            "crashed. Finish the failover, or use the primary's address."
+        )
+        yield critical("read_only", f"{name} is read-only", cause)
     if report.has_too_few_replicas:
         cause = (
             "Too few replicas are in sync. Jobs cannot be enqueued, start or end. Healthy workers may show as crashed. "

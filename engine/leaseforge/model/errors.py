@@ -31,6 +31,7 @@ LeaseforgeError
 └── StoreError
     ├── StoreUnavailable  Redis does not answer; the outcome of a write is unknown
     │   ├── StoreAccessDenied  Redis refuses the credentials or a command; a retry does not help
+    │   ├── StoreReadOnly    the address leads to a replica
     │   ├── ReplicasUnavailable  too few replicas are in sync for the write
     │   └── JournalLate   Postgres does not have a job yet that a producer waits for
     ├── StoreFull         Redis is out of memory and refuses new jobs
@@ -290,6 +291,10 @@ class StoreAccessDenied(StoreUnavailable):
     Catch it before `StoreUnavailable`, which includes it. The message names the fix. A command that is refused inside
     a script raises `ScriptFault`.
     """
+
+
+class StoreReadOnly(StoreUnavailable):
+    """The address leads to a replica, which refuses writes. During a failover this lasts a few seconds."""
 
 
 class ReplicasUnavailable(StoreUnavailable):

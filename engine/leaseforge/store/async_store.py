@@ -14,10 +14,10 @@ from leaseforge.model.keys import queue_key
 from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store.base_store import BaseStore
 from leaseforge.store.call import PIPELINE_CALLS, Call, GroupByServer, Pipeline, Plan, PlanItem, Replicated, Watch
-from leaseforge.store.connections import ASYNCIO, Client, open_client, with_sentinels
+from leaseforge.store.connections import ASYNCIO, IS_REDIS_PY_RECENT, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import KeptConnections
 from leaseforge.store.replies import is_wrong_type, read_confirmed, split_replicated, wrong_type_error
-from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
+from leaseforge.store.retry import CLIENT_ERRORS, Retries, suggests_failover, to_store_error
 from leaseforge.store.server_check import check_report, layout_call
 from leaseforge.store.server_report import SendCommand, ServerReport, read_report
 from leaseforge.store.subscriptions import Subscription
@@ -100,6 +100,8 @@ class Store(BaseStore):
         except CLIENT_ERRORS as error:
             if isinstance(error, TimeoutError):
                 await self._refresh_slots(self._waiting, queue_key(queues[0], "wake"))
+            elif suggests_failover(error):
+                await self._reconnect()
             raise to_store_error(error) from error
         return names[popped[0]] if popped else None
 
@@ -209,7 +211,10 @@ class Store(BaseStore):
         return self._open_client(self.node_address(call.keys[0][1]) if self.address.kind == "cluster" else self.address)
 
     async def _replicated(self, item: Replicated[T]) -> T:
-        return read_confirmed(item, *await self._retry(self._send_replicated, item))
+        reply, confirmed = await self._retry(self._send_replicated, item)
+        if confirmed < item.replicas:
+            await self._reconnect()  # the replicas may follow a new primary
+        return read_confirmed(item, reply, confirmed)
 
     async def _send_replicated(self, item: Replicated[Any]) -> tuple[Any, int]:
         """Sends the script and WAIT on the same connection, because WAIT only counts writes of its own connection."""
@@ -254,11 +259,25 @@ class Store(BaseStore):
             try:
                 return await send(item)
             except CLIENT_ERRORS as error:
+                if suggests_failover(error):
+                    await self._reconnect()
                 retries = retries or Retries(self.retry_s, started_at)
                 pause_s = retries.pause_after(error)
                 if pause_s is None:
                     raise to_store_error(error) from error
             await asyncio.sleep(pause_s)
+
+    async def _reconnect(self) -> None:
+        """Closes idle connections now and busy ones after their call. New ones look up the primary again."""
+        if not self._allow_reconnect():
+            return
+        self._subscription.expire()
+        for pool in (self._client.connection_pool, self._waiting.connection_pool):
+            if IS_REDIS_PY_RECENT:
+                await pool.update_active_connections_for_reconnect()
+            with suppress(*CLIENT_ERRORS):
+                async with asyncio.timeout(_CLOSING_S):
+                    await pool.disconnect(inuse_connections=False)
 
     @asynccontextmanager
     async def _connection(self, *, extra_s: float = 0.0, key: str | None = None) -> AsyncIterator[None]:
@@ -351,6 +370,8 @@ class Store(BaseStore):
             async with self._connection():
                 return await command()
         except CLIENT_ERRORS as error:
+            if suggests_failover(error):
+                await self._reconnect()
             raise to_store_error(error) from error
 
 

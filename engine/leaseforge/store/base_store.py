@@ -7,11 +7,15 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from leaseforge.model.keys import queue_key
 from leaseforge.model.redis_url import RedisUrl
+from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.store.call import KNOWN_QUEUE_S, Call
 from leaseforge.store.connections import IS_REDIS_PY_RECENT, Client, check_redis_py
 from leaseforge.store.retry import CLIENT_ERRORS
 
 T = TypeVar("T")
+
+_FAILOVER_OVER_S = 5.0
+"""After this time without a refused write, the next one belongs to another failover."""
 
 
 class Registration(NamedTuple, Generic[T]):
@@ -27,6 +31,8 @@ class BaseStore:
     Temporary errors (no connection, loading, failover, a moving slot) are retried for up to `retry_s` seconds, then
     StoreUnavailable is raised. A call without a reply after `timeout_s` seconds is sent once more on a new connection.
     Retries are safe, because repeating a script changes nothing. With `retry_s` 0 nothing is retried.
+
+    A former primary may keep its connections open. So a store replaces all of them when Redis refuses a write.
     """
 
     def __init__(self, address: RedisUrl, retry_s: float, timeout_s: float, connections: int) -> None:
@@ -39,6 +45,18 @@ class BaseStore:
         self._registrations: dict[str, Registration[Any]] = {}
         self._servers: dict[str, str] = {}
         self._servers_expire_at = 0.0
+        self._reconnect_delays = RetryDelays(first_s=0.1, longest_s=1.0)
+        self._reconnect_at = 0.0
+
+    def _allow_reconnect(self) -> bool:
+        """Throttles reconnects, because Redis may stay read-only. A cluster needs none: it redirects its clients."""
+        now = time.monotonic()
+        if self.address.kind == "cluster" or now < self._reconnect_at:
+            return False
+        if now > self._reconnect_at + _FAILOVER_OVER_S:
+            self._reconnect_delays.reset()
+        self._reconnect_at = now + self._reconnect_delays.next_s()
+        return True
 
     def _recent_registration(self, call: Call[T]) -> Registration[T] | None:
         registration = self._registrations.get(call.registers)

@@ -12,6 +12,7 @@ from leaseforge.model.errors import (
     StoreAccessDenied,
     StoreDiskFailing,
     StoreFull,
+    StoreReadOnly,
     StoreUnavailable,
 )
 from leaseforge.model.retry_delays import RetryDelays
@@ -40,6 +41,7 @@ _RETRYABLE = (
     faults.ConnectionError,
     faults.TimeoutError,
     OSError,
+    faults.ReadOnlyError,
     # The cluster is unreachable, fails over, or moves a slot for longer than redis-py waits.
     faults.RedisClusterException,
     faults.ClusterError,
@@ -60,12 +62,23 @@ def is_retryable(error: Exception) -> bool:
 # redis-py removes the error code from errors that have their own class.
 _TEXTS_WITHOUT_CODE = (
     "Redis is loading",
-    "You can't write against a read only",
     "Error running script (call to",
     "Multiple keys request during",
     # Safe to repeat: Redis only kills scripts that have not written anything.
     "Script killed by user",
 )
+
+
+def is_read_only(error: Exception) -> bool:
+    """Returns whether a replica refused a write. With Sentinel, redis-py reports that as a lost connection."""
+    return isinstance(error, faults.ReadOnlyError) or str(error).startswith(("READONLY", "The previous master is now"))
+
+
+def suggests_failover(error: Exception) -> bool:
+    """Returns whether the error may come from a former primary. That is now a replica, or its replicas have left it."""
+    if is_read_only(error) or isinstance(error, faults.MasterDownError):
+        return True
+    return str(error).startswith(("NOREPLICAS", "MASTERDOWN", "UNBLOCKED"))
 
 
 CONNECTION_LIMIT_ADVICE = "raise maxclients, choose a plan with more connections, or run fewer processes"
@@ -124,6 +137,10 @@ def to_store_error(error: Exception) -> LeaseforgeError:
         return StoreUnavailable(
             "Redis is a cluster, and another node has this data. "
             "Check that the URL begins with cluster://, or clusters:// for TLS"
+        )
+    if is_read_only(error):
+        return StoreReadOnly(
+            "Redis is read-only: its address leads to a replica. Finish the failover, or use the primary's address"
         )
     if str(error).startswith("NOREPLICAS"):
         return ReplicasUnavailable(f"Redis rejects writes: {error}")

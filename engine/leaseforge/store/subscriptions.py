@@ -108,6 +108,11 @@ class Subscription(_Subscription[asyncio.Event]):
             async with asyncio.timeout(seconds):
                 await waiter.wakeup.wait()
 
+    def expire(self) -> None:
+        """Starts to close the connection. The next pause opens a new one."""
+        if self._reader is not None and not self._reader.cancelling():
+            self._reader.cancel()
+
     async def aclose(self) -> None:
         """Closes the connection."""
         if self._reader is not None:
@@ -179,6 +184,10 @@ class SyncSubscription(_Subscription[threading.Event]):
                 if self._paused and not self._reading.locked():
                     next(iter(self._paused)).wakeup.set()  # it reads next
 
+    def expire(self) -> None:
+        """Makes the next read open a new connection."""
+        self._expires_at = 0.0
+
     def close(self) -> None:
         """Closes the connection, unless a thread is waiting on it."""
         if self._reading.acquire(blocking=False):
@@ -197,7 +206,8 @@ class SyncSubscription(_Subscription[threading.Event]):
                 self._pubsub.subscribe(waiter_channel(self._id))
                 self._expires_at = time.monotonic() + SILENCE_S
             if message := self._pubsub.get_message(timeout=seconds):
-                self._expires_at = time.monotonic() + SILENCE_S
+                if self._expires_at:
+                    self._expires_at = time.monotonic() + SILENCE_S
                 self._dispatch(message)
         except CLIENT_ERRORS as error:
             self._disconnect()

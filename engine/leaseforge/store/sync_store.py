@@ -12,10 +12,10 @@ from leaseforge.model.errors import LeaseforgeError, ScriptFault
 from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store.base_store import BaseStore
 from leaseforge.store.call import PIPELINE_CALLS, Call, GroupByServer, Pipeline, Plan, PlanItem, Replicated, Watch
-from leaseforge.store.connections import BLOCKING, Client, open_client, with_sentinels
+from leaseforge.store.connections import BLOCKING, IS_REDIS_PY_RECENT, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import SyncKeptConnection
 from leaseforge.store.replies import is_wrong_type, read_confirmed, split_replicated, wrong_type_error
-from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
+from leaseforge.store.retry import CLIENT_ERRORS, Retries, suggests_failover, to_store_error
 from leaseforge.store.server_check import check_report, layout_call
 from leaseforge.store.subscriptions import SyncSubscription
 
@@ -125,7 +125,10 @@ class SyncStore(BaseStore):
         return reply
 
     def _replicated(self, item: Replicated[T]) -> T:
-        return read_confirmed(item, *self._retry(self._send_replicated, item))
+        reply, confirmed = self._retry(self._send_replicated, item)
+        if confirmed < item.replicas:
+            self._reconnect()  # the replicas may follow a new primary
+        return read_confirmed(item, reply, confirmed)
 
     def _send_replicated(self, item: Replicated[Any]) -> tuple[Any, int]:
         """Sends the script and WAIT on the same connection, because WAIT only counts writes of its own connection."""
@@ -177,11 +180,23 @@ class SyncStore(BaseStore):
             try:
                 return send(item)
             except CLIENT_ERRORS as error:
+                if suggests_failover(error):
+                    self._reconnect()
                 retries = retries or Retries(self.retry_s, started_at)
                 pause_s = retries.pause_after(error)
                 if pause_s is None:
                     raise to_store_error(error) from error
             time.sleep(pause_s)
+
+    def _reconnect(self) -> None:
+        """Closes idle connections now and busy ones after their call. New ones look up the primary again."""
+        if not self._allow_reconnect():
+            return
+        self._subscription.expire()
+        for client in (self._client, *self._nodes.values()):
+            if IS_REDIS_PY_RECENT:
+                client.connection_pool.update_active_connections_for_reconnect()
+            client.connection_pool.disconnect(inuse_connections=False)
 
     def _send(self, call: Call[Any]) -> Any:
         command = call.command()
@@ -227,6 +242,8 @@ class SyncStore(BaseStore):
         try:
             return command()
         except CLIENT_ERRORS as error:
+            if suggests_failover(error):
+                self._reconnect()
             raise to_store_error(error) from error
 
 

@@ -17,6 +17,7 @@ from tests.console.browsing import Visitor, words
 from tests.console.sample import ago, snapshot
 from tests.support.raw_client import raw_client
 from tests.support.server_reports import HEALTHY, MEMORY
+from tests.support.waiting import free_port
 
 
 def test_slow_calls_are_grouped_by_script_with_the_slowest_first() -> None:
@@ -80,6 +81,24 @@ async def test_pages_work_and_name_the_cause_while_replicas_are_missing(viewer: 
         assert "Redis rejects writes" in page
         assert "lower min-replicas-to-write" in page
         assert "No open incidents" not in page
+
+
+@pytest.mark.one_server
+async def test_pages_and_probe_say_that_redis_is_read_only(operator: Visitor, store: Store, redis_url: str) -> None:
+    await store.run(enqueue_jobs([new_job("echo", queue="mail")]))
+    with raw_client(redis_url) as raw:
+        raw.replicaof("127.0.0.1", free_port())
+        try:
+            pages = [await operator.text(f"/console{path}") for path in ("", "/system", "/incidents")]
+            refused = await operator.post("/console/queues/mail/pause")
+            ready = await operator.get("/ready")
+        finally:
+            raw.replicaof("NO", "ONE")
+
+    for page in (*pages, words(refused.text)):
+        assert "Redis is read-only" in page
+    assert refused.status_code == 503
+    assert (ready.status_code, ready.json()) == (200, {"status": "degraded", "redis": "read-only"})
 
 
 async def test_memory_is_shown_by_queue_and_state_with_its_remedy(

@@ -20,6 +20,7 @@ from leaseforge.model.errors import (
     StoreAccessDenied,
     StoreDiskFailing,
     StoreFull,
+    StoreReadOnly,
     StoreUnavailable,
     WrongKeyType,
 )
@@ -210,7 +211,7 @@ async def test_one_failure_among_calls_sent_together_is_raised(door: AnyStore, l
         (redis.exceptions.ConnectionError("Connection refused"), True, StoreUnavailable),
         (redis.exceptions.TimeoutError("Timeout reading"), True, StoreUnavailable),
         (redis.exceptions.BusyLoadingError("Redis is loading the dataset in memory"), True, StoreUnavailable),
-        (redis.exceptions.ReadOnlyError("You can't write against a read only replica."), True, StoreUnavailable),
+        (redis.exceptions.ReadOnlyError("You can't write against a read only replica."), True, StoreReadOnly),
         (redis.exceptions.ResponseError("NOREPLICAS Not enough good replicas to write."), True, ReplicasUnavailable),
         (redis.exceptions.ResponseError("BUSY Redis is busy running a script."), True, StoreUnavailable),
         (redis.exceptions.TryAgainError("Multiple keys request during rehashing of slot"), True, StoreUnavailable),

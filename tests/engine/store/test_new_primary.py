@@ -1,0 +1,139 @@
+"""The address of Redis moves to another server. The former primary stays up, with its connections open."""
+
+import asyncio
+from contextlib import ExitStack, aclosing, suppress
+from types import SimpleNamespace
+
+import pytest
+
+from leaseforge import AsyncClient, Client
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.errors import ReplicasUnavailable, StoreReadOnly, StoreUnavailable
+from leaseforge.model.validation import new_job
+from leaseforge.store import base_store
+from leaseforge.store.async_store import connect
+from tests.cluster.redis_cluster import running_node
+from tests.engine.store.any_store import open_store
+from tests.support.proxy import Proxy
+from tests.support.servers import chosen_binary
+from tests.support.waiting import eventually, free_port
+
+READY = "lf:{default}:ready"
+
+
+@pytest.fixture
+def site(tmp_path):
+    """The servers do not replicate, so a connection that stays with the old one sees nothing new."""
+    with ExitStack() as stack:
+        old, new = (stack.enter_context(running_node(tmp_path / name, chosen_binary(), {})) for name in ("old", "new"))
+        proxy = stack.enter_context(Proxy(old.port))
+        yield SimpleNamespace(old=old, new=new, proxy=proxy, url=f"redis://127.0.0.1:{proxy.port}/0")
+
+
+def demote(node):
+    node.client.replicaof("127.0.0.1", free_port())
+
+
+def lose_replicas(node):
+    node.client.config_set("min-replicas-to-write", 1)
+
+
+def refuse_reads(node):
+    node.client.config_set("replica-serve-stale-data", "no")
+    demote(node)
+
+
+def move(site, end=demote):
+    site.proxy.target = site.new.port
+    end(site.old)
+
+
+def enqueue(**options):
+    return enqueue_job(new_job("echo", **options))
+
+
+@pytest.mark.parametrize("end", [demote, lose_replicas, refuse_reads])
+async def test_one_refused_write_moves_all_connections(kind, site, end):
+    async with aclosing(open_store(kind, site.url, retry_s=0.0)) as store:
+        await asyncio.gather(*(store.run(enqueue()) for _ in range(8)))
+        move(site, end)
+
+        with pytest.raises(StoreUnavailable):
+            await store.run(enqueue())
+        await asyncio.gather(*(store.run(enqueue()) for _ in range(8)))
+
+    assert site.new.client.zcard(READY) == 8
+
+
+async def test_a_process_that_only_pings_follows(kind, site):
+    async with aclosing(open_store(kind, site.url)) as store:
+        await store.ping()
+        move(site, refuse_reads)
+
+        with pytest.raises(StoreUnavailable):
+            await store.ping()
+        await store.ping()
+
+
+async def test_a_write_that_no_replica_confirms_is_repeated_on_the_new_primary(kind, site):
+    async with aclosing(open_store(kind, site.url)) as store:
+        first = asyncio.create_task(store.run(enqueue(durability="replicated")))
+        await eventually(lambda: site.old.client.zcard(READY))
+        site.proxy.target = site.new.port
+        with pytest.raises(ReplicasUnavailable):
+            await first
+
+        await store.run(enqueue())
+
+    assert site.new.client.zcard(READY) == 1
+
+
+async def test_a_blocking_wait_follows(site):
+    site.new.client.rpush("lf:{default}:wake", 1)
+    async with connect(site.url) as store:
+        await store.wait(["default"], timeout_s=0.01)
+        move(site)
+
+        with pytest.raises(StoreReadOnly):
+            await store.wait(["default"], timeout_s=10)
+        assert await store.wait(["default"], timeout_s=10) == "default"
+
+
+async def test_a_subscription_follows(kind, site):
+    with Client(site.url) as blocking, Client(site.new.server.url) as direct:
+        async with AsyncClient(site.url) as client:
+
+            async def call(method, *args, **options):
+                if kind == "sync":
+                    return await asyncio.to_thread(getattr(blocking, method), *args, **options)
+                return await getattr(client, method)(*args, **options)
+
+            job = await call("enqueue", "echo")
+            direct.enqueue("echo", id=job.id)
+            waiting = asyncio.create_task(call("wait", job.id, timeout=60))
+            await eventually(site.old.client.pubsub_channels)
+            move(site)
+
+            await call("enqueue", "echo")
+
+            await eventually(site.new.client.pubsub_channels, within_s=20)
+            direct.cancel(job.id)
+            assert (await waiting).state == "cancelled"
+
+
+async def test_a_redis_that_stays_read_only_gets_few_connections(kind, site, monkeypatch):
+    now = 100.0
+    monkeypatch.setattr(base_store, "time", SimpleNamespace(monotonic=lambda: now))
+    demote(site.old)
+    async with aclosing(open_store(kind, site.url, retry_s=0.0)) as store:
+        for _ in range(200):
+            now += 0.05
+            with pytest.raises(StoreReadOnly, match="Redis is read-only"):
+                await store.run(enqueue())
+        assert site.proxy.connections <= 25
+
+        site.proxy.target = site.new.port
+        now += 1
+        with suppress(StoreReadOnly):
+            await store.run(enqueue())
+        await store.run(enqueue())

@@ -88,6 +88,7 @@ nav:
       - operations/redis.md
       - operations/journal.md
       - operations/security.md
+      - operations/backup.md
       - upgrading.md
       - upgrading-earlier.md
       - runbook.md

@@ -16,6 +16,7 @@ SEARCH = {
     "internals/": {"boost": 0.5},
     "reference/configuration.md": {"boost": 3},
     "reference/python/": {"boost": 0.2},
+    "upgrading-earlier.md": {"boost": 0.2},
     "repository/CHANGELOG.md": {"boost": 0.5},
     "repository/CONTRIBUTING.md": {},
     "repository/": {"exclude": True},

@@ -20,6 +20,18 @@ from tests.support.docs import MARK_OR_BLOCK, ROOT, code_blocks
 
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 DATA_LANGUAGES = {"", "ini", "json", "mermaid", "promql", "text", "toml", "yaml"}
+PRINTED_ADDRESSES = [
+    "alerts.md",
+    "api.md",
+    "configuration.md",
+    "metrics.md",
+    "operations/alerts.md",
+    "reference/api.md",
+    "reference/celery.md",
+    "reference/configuration.md",
+    "runbook",
+    "upgrading.md#data-loss-at-a-redis-restart",
+]
 
 Check = Callable[[Path], Iterator[str]]
 
@@ -154,9 +166,12 @@ def test_links_of_the_project_files_work(name: str) -> None:
     assert list(broken_links(ROOT / name)) == []
 
 
-@pytest.mark.parametrize("name", ["alerts.md", "api.md", "configuration.md", "metrics.md", "runbook", "upgrading.md"])
-def test_addresses_that_releases_print_still_exist(name: str) -> None:
+@pytest.mark.parametrize("address", PRINTED_ADDRESSES)
+def test_addresses_that_releases_print_still_exist(address: str) -> None:
+    name, _, heading = address.partition("#")
+
     assert (ROOT / "docs" / name).exists()
+    assert not heading or heading in anchors(ROOT / "docs" / name)
 
 
 def test_this_release_has_notes_and_a_layout_version() -> None:

@@ -27,7 +27,8 @@ from tests.support.programs import find_program
 
 pytestmark = pytest.mark.system
 
-PAGE = "".join((ROOT / "docs" / page).read_text("utf-8") for page in ("operations/kubernetes.md", "upgrading.md"))
+PAGES = ("operations/kubernetes.md", "operations/backup.md", "upgrading.md", "upgrading-earlier.md")
+PAGE = "".join((ROOT / "docs" / page).read_text("utf-8") for page in PAGES)
 # `create --dry-run` is the real one's work: it asks no cluster.
 KUBECTL = """#!/bin/sh
 shift 2

@@ -1,4 +1,4 @@
-"""The shipped Redis keeps its data through restarts, crashes, rewrites, and the procedures of upgrading.md."""
+"""The shipped Redis keeps its data through restarts, crashes, rewrites, and the procedures of the manual."""
 
 import json
 import os
@@ -44,8 +44,9 @@ PROCEDURES = {
 both_platforms = pytest.mark.parametrize("kind", [Compose, Kubernetes])
 
 
-def block(text, page="upgrading.md"):
-    [found] = [each.source for each in code_blocks(ROOT / "docs" / page) if text in each.source]
+def block(text):
+    pages = ("operations/backup.md", "operations/kubernetes.md", "upgrading-earlier.md")
+    [found] = [each.source for page in pages for each in code_blocks(ROOT / "docs" / page) if text in each.source]
     return found
 
 
@@ -58,7 +59,7 @@ def finish_upgrade(platform):
     if isinstance(platform, Compose):
         platform.paste("./make-secrets\ndocker compose up --build --detach --force-recreate")
     else:
-        platform.paste(block("delete secret leaseforge-redis", "operations/kubernetes.md"))
+        platform.paste(block("delete secret leaseforge-redis"))
         platform.paste("kubectl apply -k $OVERLAY")
 
 

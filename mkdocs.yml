@@ -122,6 +122,7 @@ nav:
       - reference/cli.md
       - reference/api.md
       - reference/grpc.md
+      - reference/taskforge-forgequeue.md
       - reference/metrics.md
       - reference/events.md
       - reference/spans.md

@@ -138,7 +138,7 @@ def test_every_exit_code_is_documented() -> None:
 
 
 def test_names_of_both_forerunners_lead_to_settings_that_exist() -> None:
-    text = (DOCUMENT.parents[1] / "guides/migrating.md").read_text(encoding="utf-8")
+    text = (DOCUMENT.parent / "taskforge-forgequeue.md").read_text(encoding="utf-8")
     mapped = set(re.findall(r"LEASEFORGE_\w+", text.split("## TaskForge")[1]))
 
     assert mapped <= set(declarations())

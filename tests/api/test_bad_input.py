@@ -262,7 +262,7 @@ async def test_pages_have_bounds(path: str, query: str, field: str, client: Clie
 
 
 @pytest.mark.parametrize("name", ["a b", "ü", "sys", "a" * 65, "%7Bx%7D", "*"])
-async def test_a_name_no_queue_can_have_is_said_to_be_wrong(name: str, client: Client, admin: dict[str, str]) -> None:
+async def test_an_invalid_queue_name_is_reported(name: str, client: Client, admin: dict[str, str]) -> None:
     for method, path in (("GET", ""), ("GET", "/jobs"), ("POST", "/pause"), ("POST", "/resume"), ("POST", "/purge")):
         answer = await client.request(method, f"/api/queues/{name}{path}", headers=admin)
 

@@ -90,7 +90,7 @@ async def kept(client: Client, admin: dict[str, str], store: Store) -> AsyncIter
 
 
 @pytest.mark.parametrize("route", BODIES, ids=str)
-async def test_what_is_no_json_is_refused_by_every_route(
+async def test_invalid_json_is_refused_by_every_route(
     route: Route, client: Client, admin: dict[str, str], kept: str
 ) -> None:
     path = route.path.replace(MISSING_ID, kept).replace("nowhere", "mail")

@@ -168,7 +168,7 @@ def test_every_change_has_a_name_in_the_audit_trail(subtests: pytest.Subtests) -
             assert bool(route.opt.get(AUDIT)) is (str(route) not in NOT_AUDITED)
 
 
-def test_what_is_open_to_everybody_is_a_short_list_everybody_can_check() -> None:
+def test_only_the_listed_routes_are_public() -> None:
     public = {str(route) for route in ROUTES if route.opt.get(PUBLIC) and not route.template.startswith("/static/")}
 
     assert public == PUBLIC_ROUTES
@@ -237,7 +237,7 @@ async def test_the_console_lets_each_role_do_what_it_may(
 
 @pytest.mark.parametrize("route", CONSOLE, ids=str)
 @pytest.mark.slow
-async def test_the_console_leads_everybody_else_to_the_login_page(
+async def test_the_console_leads_all_others_to_the_login_page(
     route: Route, client: Client, admin: dict[str, str]
 ) -> None:
     headers = {"Sec-Fetch-Site": "same-origin"}
@@ -270,7 +270,7 @@ async def test_other_sites_change_nothing_through_a_browser(
 
 @pytest.mark.parametrize("route", ROUTES, ids=str)
 @pytest.mark.slow
-async def test_options_tells_the_methods_and_nothing_else(route: Route, client: Client) -> None:
+async def test_options_lists_the_methods_and_nothing_else(route: Route, client: Client) -> None:
     answer = await client.request("OPTIONS", route.path)
 
     assert answer.status_code == 204

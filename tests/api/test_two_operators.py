@@ -164,7 +164,9 @@ async def test_the_same_action_from_both_is_done_once(
 
 
 @pytest.mark.parametrize(("verb", "made"), [("purge", ready_jobs), ("purge_dead", dead_jobs)])
-async def test_two_purges_remove_each_job_once_and_tell_who_removed_how_many(pair: Pair, verb: str, made: Made) -> None:
+async def test_two_purges_remove_each_job_once_and_report_who_removed_how_many(
+    pair: Pair, verb: str, made: Made
+) -> None:
     await _empty(pair.store)
     ids = [job_id for _ in range(3) for job_id in await made(pair.store)]
     before = await pair.totals()

@@ -64,7 +64,7 @@ async def test_a_session_knows_its_user_and_what_the_roles_allow(sessions: Sessi
     assert identity.csrf_token == opened.csrf_token == csrf.token_for(opened.id)
 
 
-async def test_an_id_somebody_chose_is_never_a_session(sessions: Sessions, ada: Account) -> None:
+async def test_an_id_a_user_chose_is_never_a_session(sessions: Sessions, ada: Account) -> None:
     opened = await sessions.create(ada)
     assert opened is not None
 
@@ -147,7 +147,7 @@ async def test_use_does_not_keep_a_session_beyond_its_absolute_end(
 
 
 @pytest.mark.parametrize("event", ["password", "roles", "disabled", "deleted"])
-async def test_what_happens_to_an_account_ends_its_sessions_and_tokens_at_once(
+async def test_a_change_of_an_account_ends_its_sessions_and_tokens_at_once(
     event: str, sessions: Sessions, tokens: AccessTokens, store: Store, ada: Account, redis_url: str
 ) -> None:
     opened = await sessions.create(ada)

@@ -49,7 +49,7 @@ def ask(shared: SharedReads[str, Any], *keys: str) -> list["asyncio.Task[Any]"]:
     return [asyncio.ensure_future(shared.get(key)) for key in keys]
 
 
-async def test_who_asks_after_a_revocation_never_hears_of_the_time_before_it() -> None:
+async def test_a_request_after_a_revocation_never_gets_an_earlier_result() -> None:
     source = Source()
     shared: SharedReads[str, Any] = SharedReads(source.read, is_alone=alone)
     [before] = ask(shared, "ada")
@@ -100,7 +100,7 @@ async def test_in_company_those_who_ask_in_the_same_turn_share_one_read_that_beg
     assert source.reads == 2
 
 
-async def test_in_company_whoever_gives_up_takes_nobody_along() -> None:
+async def test_a_cancelled_caller_in_a_group_does_not_cancel_the_others() -> None:
     source = Source()
     shared: SharedReads[str, Any] = SharedReads(source.read, is_alone=in_company)
     first, second = ask(shared, "ada", "ada")
@@ -116,7 +116,7 @@ async def test_in_company_whoever_gives_up_takes_nobody_along() -> None:
     assert (first.cancelled(), second.result(), third.result()) == (True, "ada valid", "ada valid")
 
 
-async def test_whoever_gives_up_takes_nobody_along() -> None:
+async def test_a_cancelled_caller_does_not_cancel_the_others() -> None:
     source = Source()
     shared: SharedReads[str, Any] = SharedReads(source.read, is_alone=alone)
     first, second, third = ask(shared, "ada", "ada", "ada")

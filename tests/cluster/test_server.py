@@ -4,7 +4,7 @@ from leaseforge.store.async_store import connect
 from tests.cluster.redis_cluster import OwnCluster
 
 
-async def test_every_primary_tells_what_it_is(cluster: OwnCluster) -> None:
+async def test_every_primary_reports_what_it_is(cluster: OwnCluster) -> None:
     async with connect(cluster.url) as store:
         reports = await store.servers()
 

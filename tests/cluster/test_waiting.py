@@ -27,7 +27,9 @@ async def check_notifications(url: str, direct_url: str, queues: list[str]) -> N
                         assert (await waiting).state == "completed"
 
 
-async def test_one_subscription_hears_every_node(cluster: OwnCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_one_subscription_gets_the_messages_of_every_node(
+    cluster: OwnCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     stop_polling(monkeypatch)
     by_node = {cluster.owner(queue).port: queue for queue in QUEUES}
 

@@ -62,7 +62,7 @@ async def test_workers_are_listed_and_their_absence_explained(operator: Visitor,
         ("/console/logout", "Method not allowed"),
     ],
 )
-async def test_what_is_not_there_is_a_page_that_leads_on(operator: Visitor, path: str, title: str) -> None:
+async def test_a_missing_resource_is_a_page_that_leads_on(operator: Visitor, path: str, title: str) -> None:
     answer = await operator.get(path)
 
     assert answer.status_code in (404, 405)
@@ -115,7 +115,9 @@ async def test_without_redis_pages_say_so_and_offer_another_try(
     assert (stream.status_code, stream.text) == (503, "")
 
 
-async def test_a_fault_of_ours_is_told_with_its_reference(operator: Visitor, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_internal_error_is_shown_with_its_reference(
+    operator: Visitor, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def broken(*_: Any) -> Any:
         raise RuntimeError("a defect with a secret in it")
 

@@ -40,7 +40,7 @@ def test_secret_looking_values_are_masked_however_they_are_wrapped(content: byte
     assert shown.masked >= 1
 
 
-def test_what_only_sounds_like_a_secret_is_shown() -> None:
+def test_a_name_that_only_sounds_like_a_secret_is_shown() -> None:
     shown = show(b'{"max_tokens": 400, "password": null, "has_token": true}', JSON)
 
     assert "400" in shown.text
@@ -89,7 +89,7 @@ def test_bytes_are_shown_in_hex() -> None:
     assert shown.note == "binary: the first 256 bytes in hex"
 
 
-def test_characters_that_hide_or_reorder_others_are_told() -> None:
+def test_characters_that_hide_or_reorder_others_are_reported() -> None:
     assert visible("\u202egnp.exe") == "\\u202egnp.exe"
     assert visible("a\x00\x1b[31m\u200b") == "a\\u0000\\u001b[31m\\u200b"
     assert visible("a\u00ad\U000e0041") == "a\\u00ad\\udb40\\udc41"

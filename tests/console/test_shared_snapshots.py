@@ -61,7 +61,7 @@ def gate(store: Store, monkeypatch: pytest.MonkeyPatch) -> Gate:
     return gate
 
 
-async def test_what_is_asked_for_while_another_reads_shares_the_next_reading(store: Store, gate: Gate) -> None:
+async def test_a_request_during_a_reading_shares_the_next_reading(store: Store, gate: Gate) -> None:
     gate.shut()
     first = asyncio.create_task(read_snapshot(store))
     await eventually(lambda: gate.held == READS_PER_SNAPSHOT)
@@ -76,7 +76,7 @@ async def test_what_is_asked_for_while_another_reads_shares_the_next_reading(sto
     assert gate.asked["list_queues"] == 2
 
 
-async def test_who_asks_after_an_action_is_never_given_a_reading_from_before_it(store: Store, gate: Gate) -> None:
+async def test_a_request_after_an_action_is_never_given_a_reading_from_before_it(store: Store, gate: Gate) -> None:
     await store.run(enqueue_job(new_job("echo", queue="mail")))
     gate.shut()
     before = asyncio.create_task(read_snapshot(store))

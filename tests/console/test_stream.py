@@ -113,7 +113,7 @@ def opened(visitor: Visitor, app: Litestar, path: str) -> Stream:
     return Stream(app, path, visitor.client.cookies["leaseforge"])
 
 
-async def test_a_stream_begins_with_the_page_as_it_is_and_tells_its_age(
+async def test_a_stream_begins_with_the_page_as_it_is_and_reports_its_age(
     operator: Visitor, store: Store, app: Litestar
 ) -> None:
     await store.run(enqueue_job(new_job("echo", queue="mail")))
@@ -266,7 +266,7 @@ async def test_of_eighty_tabs_that_are_opened_at_once_sixty_have_a_stream(
     await eventually(lambda: live.streams_of("operator") == live.topics == 0)
 
 
-async def test_who_is_gone_before_the_first_byte_leaves_no_place_taken(
+async def test_a_client_that_is_gone_before_the_first_byte_leaves_no_place_taken(
     operator: Visitor, store: Store, app: Litestar
 ) -> None:
     live: Live = app.state.live

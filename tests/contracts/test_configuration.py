@@ -100,7 +100,7 @@ def test_every_setting_is_documented_and_nothing_else_is() -> None:
 
 
 @pytest.mark.parametrize("name", sorted(declarations()))
-def test_a_row_tells_the_default_the_readers_and_whether_it_is_a_secret(name: str) -> None:
+def test_a_row_has_the_default_the_readers_and_whether_it_is_a_secret(name: str) -> None:
     row, declared_by = rows()[name], declarations()[name]
 
     assert row.readers == {declaration.reader for declaration in declared_by}
@@ -137,7 +137,7 @@ def test_every_exit_code_is_documented() -> None:
     ]
 
 
-def test_names_of_both_forerunners_lead_to_settings_that_exist() -> None:
+def test_settings_of_taskforge_and_forgequeue_map_to_settings_that_exist() -> None:
     text = (DOCUMENT.parent / "taskforge-forgequeue.md").read_text(encoding="utf-8")
     mapped = set(re.findall(r"LEASEFORGE_\w+", text.split("## TaskForge")[1]))
 

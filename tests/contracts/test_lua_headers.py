@@ -135,7 +135,7 @@ def test_declared_keys_are_the_ones_a_script_touches(subtests: pytest.Subtests) 
             assert declared - {"guard"} - by_state <= touched
 
 
-def test_what_a_script_counts_is_written(subtests: pytest.Subtests) -> None:
+def test_the_counts_of_a_script_are_written(subtests: pytest.Subtests) -> None:
     for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             counts = re.search(r"\bcount(_durations)?\(|\bquarantine\(", code_of(library, name)) is not None
@@ -316,7 +316,7 @@ def test_a_script_reads_exactly_the_arguments_its_header_names(subtests: pytest.
             assert bool(loops or tails) == bool(group)
 
 
-def test_what_composed_scripts_pass_on_is_what_their_parts_take() -> None:
+def test_composed_scripts_pass_the_arguments_that_their_parts_take() -> None:
     exchange, sweep = (header(SCRIPTS, name) for name in ("exchange", "sweep"))
     settle, claim, recover, promote, trim = (
         header(SCRIPTS, name) for name in ("settle", "claim", "recover", "promote", "trim")

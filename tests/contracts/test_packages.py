@@ -38,7 +38,7 @@ def texts() -> dict[str, str]:
     return {str(file.relative_to(ROOT)): file.read_text("utf-8") for file in found if file.suffix in TEXT | DEPLOY_TEXT}
 
 
-def test_nothing_tells_users_to_install_leaseforge_by_name() -> None:
+def test_no_install_hint_uses_the_bare_package_name() -> None:
     by_name = {path: found[0] for path, text in texts().items() if (found := BY_NAME.search(text))}
 
     assert by_name == {}

@@ -39,7 +39,7 @@ def test_whole_objects_under_a_secret_looking_name_are_masked() -> None:
 
 
 @pytest.mark.parametrize("content", [b'{"max_tokens": 400}', b'{"password": null}', b'{"token": ""}', b'{"pinned": 1}'])
-def test_what_only_looks_like_a_secret_stays(content: bytes) -> None:
+def test_a_value_that_only_looks_like_a_secret_stays(content: bytes) -> None:
     assert shown(content).json == content
 
 
@@ -69,7 +69,7 @@ def test_json_that_is_not_utf8_is_no_json() -> None:
     assert shown(b'"\xff"').json is None
 
 
-def test_what_is_too_deep_to_search_for_secrets_is_not_shown() -> None:
+def test_a_value_that_is_too_deep_to_search_for_secrets_is_not_shown() -> None:
     result = shown(b"[" * 100_000 + b"]" * 100_000)
 
     assert (result.json, result.base64, result.is_masked) == (None, None, True)

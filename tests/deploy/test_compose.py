@@ -185,7 +185,7 @@ def environment(name: str, **changes: str) -> Change:
         (lambda composition: composition["networks"]["store"].update(internal=False), "redis reaches the outside"),
     ],
 )
-def test_what_is_unsafe_is_noticed(composition: dict[str, Any], change: Change, found: str) -> None:
+def test_an_unsafe_setting_is_noticed(composition: dict[str, Any], change: Change, found: str) -> None:
     changed = copy.deepcopy(composition)
     change(changed)
 

@@ -89,7 +89,7 @@ def test_hadolint_has_nothing_to_say(name: str) -> None:
 
 
 @pytest.mark.parametrize("image", IMAGES)
-def test_what_a_container_runs_are_commands_we_have(image: str) -> None:
+def test_containers_run_commands_that_exist(image: str) -> None:
     file = parse(TEXT)
 
     for argv in (file.command(image), health_command(file.in_force(image, "HEALTHCHECK"))):

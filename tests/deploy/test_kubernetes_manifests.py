@@ -132,7 +132,7 @@ def test_nothing_else_stands_in_the_folder() -> None:
 
 
 @pytest.mark.parametrize("variant", VARIANTS)
-def test_what_is_named_is_there(variant: str) -> None:
+def test_every_referenced_name_exists(variant: str) -> None:
     manifests = rendered(variant)
     names = {(manifest["kind"], manifest["metadata"]["name"]) for manifest in manifests}
     ports = {
@@ -215,7 +215,7 @@ def test_all_processes_reach_redis_and_none_another() -> None:
     assert pairs == {(f"leaseforge-{part}", "leaseforge-redis") for part in ("server", "worker", "gateway")}
 
 
-def test_kind_opens_the_address_its_server_is_told_and_to_this_machine_only() -> None:
+def test_kind_opens_the_servers_address_to_this_machine_only() -> None:
     cluster = yaml.safe_load((KUBERNETES / "kind-config.yaml").read_text("utf-8"))
     [opened] = [mapping for node in cluster["nodes"] for mapping in node.get("extraPortMappings", ())]
     told = named(rendered("kind"), "ConfigMap", "leaseforge-server")["data"]

@@ -34,14 +34,14 @@ def test_against_each_rule_something_is_planted() -> None:
         for number, planting in enumerate(plantings, 1)
     ],
 )
-def test_what_is_planted_is_found(rule: str, planting: Planting) -> None:
+def test_a_planted_fault_is_found(rule: str, planting: Planting) -> None:
     manifests = list(deepcopy(rendered("prod")))
     planting(manifests)
 
     assert list(RULES[rule](manifests))
 
 
-def test_what_is_planted_into_what_has_a_redis_is_found_there_too() -> None:
+def test_a_fault_planted_in_an_overlay_with_redis_is_found_there_too() -> None:
     manifests = list(deepcopy(rendered("base")))
     own = pod(manifests, "leaseforge-redis")
     own["securityContext"]["runAsUser"] = 0

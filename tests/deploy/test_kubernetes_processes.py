@@ -327,7 +327,7 @@ def test_the_first_administrator_is_made_in_a_pod_and_jobs_are_run(installation:
         assert QueueServiceStub(channel).EnqueueTask(task, metadata=caller, timeout=30).status == "QUEUED"
 
 
-def test_what_only_a_server_may_know_no_worker_finds(installation: Installation) -> None:
+def test_workers_cannot_read_the_secrets_of_the_server(installation: Installation) -> None:
     refused = installation.run("users", "list", part="worker")
 
     assert refused.returncode == ExitCode.SETTINGS

@@ -53,7 +53,7 @@ def test_an_empty_record_is_a_dead_job_of_unknown_type() -> None:
     assert (job.state, job.type, job.attempts, job.tags, job.lease) == (JobState.DEAD, "unknown", 0, (), None)
 
 
-def test_the_last_error_is_told_in_full_where_the_history_has_it() -> None:
+def test_the_last_error_is_reported_in_full_where_the_history_has_it() -> None:
     fields = {"error_kind": "Broken", "error": "short…"}
     ended = [
         msgspec.msgpack.encode({"n": 1, "o": "failed", "k": "Broken", "m": "the first one"}),

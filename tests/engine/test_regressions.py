@@ -54,7 +54,7 @@ def test_a_job_that_falls_due_in_an_exchange_of_the_past_wakes_a_worker(live_que
     assert live_queue.take_wake_token()
 
 
-def test_what_happened_before_the_first_sweep_is_in_the_coarse_statistics_too(live_queue: LiveQueue) -> None:
+def test_activity_before_the_first_sweep_is_in_the_coarse_statistics_too(live_queue: LiveQueue) -> None:
     """Buckets older than the last closed one were skipped when a queue was swept for the first time."""
     live_queue.add()
     [fresh] = live_queue.raw.keys(live_queue.key("stats:10:*"))

@@ -52,7 +52,7 @@ def test_a_span_is_added_up_from_the_buckets_that_fit_it(
     assert sum(mail.wait) == 2 * weight * buckets
 
 
-def test_what_happens_now_is_seen_at_once_in_a_short_span(live_queue: LiveQueue) -> None:
+def test_current_activity_is_seen_at_once_in_a_short_span(live_queue: LiveQueue) -> None:
     for job_type, outcome in (("a:b", Outcome.COMPLETE), ("a:b", Outcome.FAIL), ("c", Outcome.COMPLETE)):
         live_queue.add(job_type)
         live_queue.settle(live_queue.claim_one(), outcome, permanent="told_so")

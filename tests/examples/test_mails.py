@@ -82,7 +82,7 @@ def test_a_refusal_is_final(smtp: MailServer, verb: str, answer: str) -> None:
         ({"bcc": "all@example.com"}, "bad_payload"),
     ],
 )
-def test_what_is_no_mail_is_refused_for_good_and_never_sent(
+def test_an_invalid_mail_is_refused_for_good_and_never_sent(
     smtp: MailServer, change: dict[str, Any], reason: str
 ) -> None:
     trial = run_task(send_mail, MAIL | change)

@@ -61,7 +61,7 @@ def test_a_page_that_cannot_be_written_is_tried_again_and_leaves_no_half_one(
 @pytest.mark.parametrize(
     "change", [{"month": "May"}, {"account": "a" * 201}, {"lines": [""] * 41}, {"folder": "/etc"}, {"lines": "none"}]
 )
-def test_what_is_no_statement_is_refused_for_good(folder: Path, change: dict[str, Any]) -> None:
+def test_an_invalid_statement_is_refused_for_good(folder: Path, change: dict[str, Any]) -> None:
     trial = run_task(print_statement, STATEMENT | change)
 
     assert (trial.state, trial.reason) == (JobState.DEAD, "bad_payload")

@@ -24,14 +24,14 @@ def test_primes_are_counted(below: int, count: int) -> None:
         assert (trial.progress.percent, trial.progress.note) == (100, f"{count:,} primes")
 
 
-def test_it_ends_when_it_is_told_to_stop() -> None:
+def test_it_ends_when_it_is_asked_to_stop() -> None:
     trial = run_task(count_primes, {"below": 1_000_000}, cancelled=True)
 
     assert (trial.state, type(trial.exception)) == (JobState.CANCELLED, Stopped)
 
 
 @pytest.mark.parametrize("below", [-1, 100_000_001, "many"])
-def test_what_would_never_end_is_refused(below: object) -> None:
+def test_endless_work_is_refused(below: object) -> None:
     assert run_task(count_primes, {"below": below}).reason == "bad_payload"
 
 

@@ -66,7 +66,7 @@ def test_a_sound_store_passes(scene: Scene, ledger: Ledger, produced: Produced, 
     assert seen["line"].places_by_id() == {READY: ["ready"], DONE: ["completed"], RETRIED: ["retrying"]}
 
 
-def test_what_has_not_ended_is_told_where_all_should_have(scene: Scene, redis_url: str) -> None:
+def test_an_unfinished_job_is_reported_if_all_should_have_ended(scene: Scene, redis_url: str) -> None:
     with pytest.raises(AssertionError, match="I6 line: 1 jobs are still ready"):
         audit(redis_url)
 
@@ -104,7 +104,7 @@ def test_what_has_not_ended_is_told_where_all_should_have(scene: Scene, redis_ur
         ),
     ],
 )
-def test_damage_in_the_store_is_told(
+def test_damage_in_the_store_is_reported(
     scene: Scene, ledger: Ledger, produced: Produced, redis_url: str, plant: Plant, told: str
 ) -> None:
     with redis.Redis.from_url(redis_url) as client:
@@ -115,21 +115,25 @@ def test_damage_in_the_store_is_told(
     assert any(told in problem for problem in problems), problems
 
 
-def test_a_lost_acknowledged_job_and_a_kept_refused_one_are_told(scene: Scene, ledger: Ledger, redis_url: str) -> None:
+def test_a_lost_acknowledged_job_and_a_kept_refused_one_are_reported(
+    scene: Scene, ledger: Ledger, redis_url: str
+) -> None:
     told = found(redis_url, ledger, Produced(acknowledged={GONE}, refused={READY}))
 
     assert told == [f"I1 {GONE} was acknowledged and is gone", f"I1 {READY} was refused and is there"]
     assert found(redis_url, ledger, Produced(acknowledged={GONE}), gone=1) == []
 
 
-def test_an_effect_of_a_lower_claim_after_one_of_a_higher_is_told(scene: Scene, ledger: Ledger, redis_url: str) -> None:
+def test_an_effect_of_a_lower_claim_after_one_of_a_higher_is_reported(
+    scene: Scene, ledger: Ledger, redis_url: str
+) -> None:
     fence = scene.fences[DONE]
     ledger.write(Line(DONE, "line", fence - 1, 1, 2, "effect"))
 
     assert found(redis_url, ledger) == [f"I2 {DONE}: effect of claim {fence - 1} after one of claim {fence}"]
 
 
-def test_a_completion_by_other_than_the_highest_claim_is_told(scene: Scene, ledger: Ledger, redis_url: str) -> None:
+def test_a_completion_by_other_than_the_highest_claim_is_reported(scene: Scene, ledger: Ledger, redis_url: str) -> None:
     fence = scene.fences[DONE]
     ledger.write(Line(DONE, "line", fence + 5, 2, 2, "start"))
 
@@ -138,20 +142,20 @@ def test_a_completion_by_other_than_the_highest_claim_is_told(scene: Scene, ledg
     ]
 
 
-def test_a_completion_that_never_came_to_its_end_is_told(scene: Scene, ledger: Ledger, redis_url: str) -> None:
+def test_a_completion_without_a_finished_run_is_reported(scene: Scene, ledger: Ledger, redis_url: str) -> None:
     ledger.file.write_text("")
     ledger.write(Line(DONE, "line", scene.fences[DONE], 1, 2, "start"))
 
     assert [problem[-27:] for problem in found(redis_url, ledger)] == ["which never came to its end"]
 
 
-def test_a_claim_that_was_started_twice_is_told(scene: Scene, ledger: Ledger, redis_url: str) -> None:
+def test_a_claim_that_was_started_twice_is_reported(scene: Scene, ledger: Ledger, redis_url: str) -> None:
     ledger.write(Line(RETRIED, "line", scene.fences[RETRIED], 1, 2, "start"))
 
     assert [problem[-15:] for problem in found(redis_url, ledger)] == ["started 2 times"]
 
 
-def test_a_lease_taken_too_early_is_told(sync_store: SyncStore, redis_url: str) -> None:
+def test_a_lease_taken_too_early_is_reported(sync_store: SyncStore, redis_url: str) -> None:
     sync_store.run(enqueue_job(new_job("work", id=READY, queue="line")))
     sync_store.run(exchange_call("line", run_id="w1", number=1, lease_ms=1, want=1))
 

@@ -34,7 +34,7 @@ def hold_after(proxy: Proxy, calls: int) -> None:
     proxy.holds = holds
 
 
-async def test_a_producer_that_was_killed_sends_again_and_hears_the_same_ids(
+async def test_a_producer_that_was_killed_sends_again_and_gets_the_same_ids(
     processes: StartProcess, store: Store, redis_url: str, produced: Produced, chance: random.Random
 ) -> None:
     told: dict[str, set[str]] = {}

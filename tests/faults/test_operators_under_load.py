@@ -175,12 +175,12 @@ async def _is_quiet(store: Store) -> bool:
     return not {"ready", "running", "scheduled", "retrying"} & now.keys()
 
 
-async def test_what_operators_were_told_is_what_happened(store: Store, crew: Crew, chance: random.Random) -> None:
+async def test_replies_to_operators_match_the_stored_state(store: Store, crew: Crew, chance: random.Random) -> None:
     await _storm(store, crew, chance, jobs=600, operators=4, kills=1)
 
 
 @pytest.mark.soak
-async def test_what_operators_were_told_is_what_happened_for_long(
+async def test_replies_to_operators_match_the_stored_state_in_a_long_run(
     store: Store, crew: Crew, chance: random.Random
 ) -> None:
     await _storm(store, crew, chance, jobs=8000, operators=8, kills=8)

@@ -98,7 +98,7 @@ def shell_that_stays(command: Sequence[str]) -> list[str]:
     return ["sh", "-c", f"trap : TERM; {shlex.join(command)} & wait $!; wait $!"]
 
 
-async def test_a_worker_under_a_shell_drains_when_its_group_is_told_to_stop(
+async def test_a_worker_under_a_shell_drains_when_its_group_is_asked_to_stop(
     store: Store, crew: Crew, ledger: Ledger, redis_url: str
 ) -> None:
     shell = crew.worker(wrap=shell_that_stays, drain_s=60.0)

@@ -75,7 +75,7 @@ async def test_a_failing_parent_keeps_its_words_and_drops_its_follow_ups(
         assert not line.raw.exists(queue_key("default", "outbox"))
 
 
-async def test_an_attempt_that_speaks_hears_at_once_that_it_was_cancelled(store: Store, crew: Crew) -> None:
+async def test_an_attempt_that_reports_progress_sees_its_cancellation_at_once(store: Store, crew: Crew) -> None:
     crew.worker(lease_s=60.0)
     [job_id] = await enqueue(store, new_job("speaks_until_cancelled"))
 

@@ -140,7 +140,7 @@ def test_the_given_folder_comes_first(write: Write, tmp_path: Path) -> None:
         (GOOD + "@task(name='send')\ndef other(ctx): ...\n", "author_x", "two tasks are named 'send'"),
     ],
 )
-def test_what_cannot_be_loaded_is_told_in_one_line(
+def test_a_load_error_is_reported_in_one_line(
     write: Write, tmp_path: Path, source: str | None, target: str, line: str
 ) -> None:
     if source is not None:
@@ -232,7 +232,7 @@ def test_a_wrong_app_is_refused(
         load_tasks(targets, app=app, folder=tmp_path)
 
 
-def test_middleware_that_a_task_cannot_wait_for_is_told_in_one_line(write: Write, tmp_path: Path) -> None:
+def test_middleware_that_a_task_cannot_wait_for_is_reported_in_one_line(write: Write, tmp_path: Path) -> None:
     write(
         "author_hooks.py", HOOKS + "    async def after(self, ctx, result): ...\napp = App(middleware=[Hooks('a')])\n"
     )

@@ -143,7 +143,7 @@ class Crashing(BackgroundRunner):
         raise LookupError("crashed")
 
 
-def test_what_ended_a_worker_is_raised_to_everybody_who_stops_it() -> None:
+def test_every_call_of_stop_raises_the_error_that_ended_the_worker() -> None:
     worker = Crashing().start()
 
     for _ in range(2):
@@ -167,9 +167,7 @@ def test_a_worker_that_never_started_has_nothing_to_wait_for(redis_url: str) -> 
     assert (worker.stop(), worker.stop()) == (OK, OK)
 
 
-def test_a_handler_on_the_workers_loop_is_told_that_it_cannot_wait_for_its_own_end(
-    client: Client, redis_url: str
-) -> None:
+def test_a_handler_on_the_workers_loop_cannot_wait_for_its_own_end(client: Client, redis_url: str) -> None:
     @task(max_attempts=1)
     async def quits(ctx: Context) -> None:
         worker.stop()
@@ -205,7 +203,7 @@ def test_a_coroutine_that_does_not_end_does_not_hold_up_stop(
     assert client.job(job_id).state is JobState.READY
 
 
-def test_a_program_hears_of_handlers_that_hold_every_slot(client: Client, redis_url: str) -> None:
+def test_a_program_gets_an_error_when_stuck_handlers_hold_every_slot(client: Client, redis_url: str) -> None:
     release = threading.Event()
 
     @task(timeout=0.05, max_attempts=1, interrupt=False)
@@ -244,7 +242,7 @@ def test_a_programs_settings_are_read_by_the_rules_of_the_environment(
     assert program_settings(**given) == settings
 
 
-def test_every_wrong_setting_is_told_at_once() -> None:
+def test_every_wrong_setting_is_reported_at_once() -> None:
     with pytest.raises(SettingsError) as told:
         Worker([double], redis_url="http://x", queues=("a", "a"), concurrency=0, lease=float("nan"))
 

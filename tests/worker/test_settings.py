@@ -39,7 +39,7 @@ def test_settings_come_from_their_variables() -> None:
     assert settings.policy == RetryPolicy(backoff_base_ms=200, backoff_cap_ms=300_000)
 
 
-def test_all_wrong_settings_are_told_at_once() -> None:
+def test_all_wrong_settings_are_reported_at_once() -> None:
     wrong = {
         "LEASEFORGE_WORKER_QUEUES": "a b",
         "LEASEFORGE_WORKER_CONCURRENCY": "0",

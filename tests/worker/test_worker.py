@@ -372,7 +372,7 @@ async def test_quiet_resume_and_stop_reach_the_worker(store: Store, redis_url: s
         await eventually(lambda: worker.state is WorkerState.STOPPING)
 
 
-async def test_an_unstarted_worker_process_tells_why(redis_url: str) -> None:
+async def test_an_unstarted_worker_process_reports_why(redis_url: str) -> None:
     nobody = WorkerSettings(redis_url=f"redis://127.0.0.1:{free_port()}/0", metrics_address=None)
     with pytest.raises(StoreUnavailable):
         await BaseWorker(nobody, Registry()).run()

@@ -71,7 +71,7 @@ async def test_a_delete_gives_its_reason_in_the_query(client: Client, admin: dic
     assert (entry["target"], entry["reason"], entry["status"]) == (job_id, "tested", 204)
 
 
-async def test_what_was_refused_is_written_down_too(client: Client, admin: dict[str, str], bearer: Bearer) -> None:
+async def test_a_refusal_is_recorded_too(client: Client, admin: dict[str, str], bearer: Bearer) -> None:
     refused = await client.post("/api/queues/mail/pause", headers=bearer(Role.VIEWER))
     missing = await client.post("/api/queues/nowhere/pause", headers=admin)
     broken = await client.post("/api/queues/mail/purge", json={"reson": 1}, headers=admin)

@@ -58,7 +58,7 @@ async def test_there_is_something_to_walk() -> None:
 
 
 @pytest.mark.parametrize("route", CLOSED, ids=str)
-async def test_what_an_administrator_does_is_a_pair_of_entries(
+async def test_an_administrators_action_is_a_pair_of_entries(
     route: Route, client: Client, store: Store, sessions: Sessions, bearer: Bearer
 ) -> None:
     headers = await credential(route, Role.ADMIN, sessions, store, bearer)
@@ -77,7 +77,7 @@ async def test_what_an_administrator_does_is_a_pair_of_entries(
 
 @pytest.mark.parametrize("route", CLOSED, ids=str)
 @pytest.mark.slow
-async def test_what_a_role_may_not_do_is_a_pair_of_entries_too(
+async def test_a_forbidden_action_is_a_pair_of_entries_too(
     route: Route, client: Client, store: Store, sessions: Sessions, bearer: Bearer
 ) -> None:
     for role in (role for role in Role if not route.is_open_to(role)):

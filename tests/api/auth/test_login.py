@@ -100,7 +100,7 @@ async def test_a_trusted_proxy_says_who_asks(store: Store, accounts_by_role: dic
         ({"username": "ada", "password": "x", "otp": "1"}, ["otp"]),
     ],
 )
-async def test_what_is_wrong_with_a_login_is_named(client: Client, body: object, fields: list[str]) -> None:
+async def test_the_mistake_in_a_login_is_named(client: Client, body: object, fields: list[str]) -> None:
     answer = await client.post(LOGIN, json=body)
 
     assert answer.status_code == 400
@@ -124,9 +124,7 @@ async def test_logout_ends_this_token_and_no_other(client: Client, bearer: Beare
     assert (await client.get("/api/auth/me", headers=kept)).status_code == 200
 
 
-async def test_what_a_role_may_do_is_decided_at_each_request(
-    client: Client, bearer: Bearer, redis_client: object
-) -> None:
+async def test_permissions_are_decided_at_each_request(client: Client, bearer: Bearer, redis_client: object) -> None:
     headers = bearer(Role.OPERATOR)
     redis_client.hset(keys.account("operator"), "roles", "viewer")  # type: ignore[attr-defined]
 
@@ -178,7 +176,7 @@ async def test_many_logins_at_once_leave_the_server_answering(
     assert {login.status_code for login in logins} <= {200, 401, 429}
 
 
-async def test_how_one_can_log_in_is_open_to_everybody(client: Client) -> None:
+async def test_the_login_methods_are_public(client: Client) -> None:
     assert (await client.get("/api/auth/config")).json() == {
         "password": True,
         "sso": {"enabled": False, "provider": None, "login_url": None},

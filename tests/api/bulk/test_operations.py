@@ -56,7 +56,7 @@ async def test_from_asking_to_done(client: Client, store: Store, operator: dict[
     assert (listed["total"], listed["items"], listed["next"]) == (1, [done], None)
 
 
-async def test_what_died_later_is_left_alone(
+async def test_a_job_that_died_later_is_left_alone(
     client: Client, store: Store, operator: dict[str, str], runner: BulkRunner, redis_client: Any
 ) -> None:
     ids = await kill_many(store, 2)
@@ -76,7 +76,7 @@ async def test_what_died_later_is_left_alone(
     assert await replays(store, [*ids, *late]) == [1, 1, 0, 0]
 
 
-async def test_what_was_done_to_by_hand_meanwhile_is_passed_over(
+async def test_a_job_that_was_changed_meanwhile_is_skipped(
     client: Client, store: Store, operator: dict[str, str], runner: BulkRunner
 ) -> None:
     kept, changed, gone = await kill_many(store, 3)
@@ -125,7 +125,7 @@ async def test_steps_that_are_not_possible_are_typed(
     assert problem["detail"] == f"cannot {verb} bulk operation {made['id']}: it is aborted"
 
 
-async def test_what_is_not_there_is_a_typed_404(client: Client, operator: dict[str, str]) -> None:
+async def test_a_missing_resource_is_a_typed_404(client: Client, operator: dict[str, str]) -> None:
     for method, path in (("GET", ""), ("POST", "/run"), ("POST", "/pause"), ("POST", "/abort")):
         answer = await client.request(method, f"/api/bulk/{NOWHERE}{path}", headers=operator)
         assert answer.status_code == 404
@@ -194,7 +194,7 @@ async def limited(client: Client, admin: dict[str, str], *permissions: str) -> d
 
 
 @pytest.mark.parametrize("role", [Role.VIEWER, Role.PRODUCER])
-async def test_who_may_write_nothing_may_ask_for_nothing(
+async def test_a_caller_without_write_permission_is_refused(
     client: Client, store: Store, bearer: Bearer, operator: dict[str, str], runner: BulkRunner, role: Role
 ) -> None:
     await kill_job(store)

@@ -43,7 +43,7 @@ async def test_the_audit_trail_has_each_step_and_how_a_run_ended(
     assert (end.detail["state"], end.detail["done"], end.detail["total"]) == ("done", 2, 2)
 
 
-async def test_an_aborted_run_is_told_with_what_it_had_done(
+async def test_an_aborted_run_is_reported_with_what_it_had_done(
     client: Client, store: Store, operator: dict[str, str], runner: BulkRunner, redis_client: Any
 ) -> None:
     ids = await kill_many(store, 10)
@@ -141,7 +141,7 @@ async def test_a_run_goes_at_the_pace_it_was_given(
     assert 15 <= (await shown(client, operator, made))["counts"]["done"] <= 25
 
 
-async def test_what_nobody_runs_within_an_hour_is_dropped(
+async def test_an_operation_that_is_not_run_within_an_hour_is_dropped(
     client: Client, store: Store, operator: dict[str, str], runner: BulkRunner, clock: Clock
 ) -> None:
     ids = await kill_many(store, 2)

@@ -123,7 +123,7 @@ async def running(store: Store, _clean: None) -> AsyncIterator[Running]:
         await task
 
 
-async def test_a_stream_tells_everything_there_is_and_then_what_changes(
+async def test_a_stream_sends_the_whole_state_and_then_its_changes(
     running: Running, store: Store, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(rules, "NO_WORKER_S", 0)
@@ -300,7 +300,7 @@ async def test_the_stream_of_a_job_that_has_ended_holds_no_place(
     await eventually(lambda: running.app.state.live.streams_of("viewer") == 0, within_s=20)
 
 
-async def test_the_metrics_tell_that_the_loops_behind_the_streams_go_round_though_nobody_listens(
+async def test_the_metrics_show_that_the_stream_loops_run_without_readers(
     running: Running,
 ) -> None:
     page = (await running.client.get("/metrics")).text
@@ -309,7 +309,7 @@ async def test_the_metrics_tell_that_the_loops_behind_the_streams_go_round_thoug
     assert {"live", "events"} <= ages.keys()
 
 
-async def test_each_role_hears_what_it_may_read(running: Running, bearer: Bearer, admin: dict[str, str]) -> None:
+async def test_each_role_gets_what_it_may_read(running: Running, bearer: Bearer, admin: dict[str, str]) -> None:
     asked = {"name": "workers only", "permissions": ["workers:read"]}
     made = (await running.client.post("/api/tokens", json=asked, headers=admin)).json()
     narrow = {"Authorization": f"Bearer {made['token']}"}
@@ -368,7 +368,7 @@ async def test_a_server_that_stops_ends_its_streams_at_once(running: Running, be
         await running.stopped
 
 
-async def test_trouble_is_told_and_what_was_missed_comes_later(
+async def test_trouble_is_reported_and_what_was_missed_comes_later(
     running: Running, store: Store, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from leaseforge.model.errors import StoreUnavailable
@@ -385,7 +385,7 @@ async def test_trouble_is_told_and_what_was_missed_comes_later(
         await listener.hears("queue", name="mail")
 
 
-async def test_who_reads_too_slowly_is_told_all_there_is_anew(store: Store) -> None:
+async def test_a_slow_reader_gets_the_whole_state_again(store: Store) -> None:
     feed = EventFeed()
     await store.run(enqueue_job(new_job("echo", queue="mail")))
 

@@ -13,7 +13,7 @@ from tests.support.leaseforge_processes import LEASEFORGE, ROOT, start_gateway
 from tests.support.processes import StartProcess
 
 
-def test_it_serves_until_it_is_told_to_stop(processes: StartProcess, redis_url: str) -> None:
+def test_it_serves_until_it_is_asked_to_stop(processes: StartProcess, redis_url: str) -> None:
     gateway = start_gateway(processes, redis_url, GATEWAY_AUTH="off")
 
     with grpc.insecure_channel(gateway.address) as channel:

@@ -78,7 +78,7 @@ async def test_a_repeated_call_with_the_same_key_returns_the_first_job(stub: Any
     assert taken.value.code() is grpc.StatusCode.ALREADY_EXISTS
 
 
-async def test_a_full_redis_is_told_with_the_time_to_wait(stub: Any, producer: Metadata, redis_client: Any) -> None:
+async def test_a_full_redis_is_reported_with_the_time_to_wait(stub: Any, producer: Metadata, redis_client: Any) -> None:
     redis_client.config_set("maxmemory", 1)
     try:
         code, text, detail = await refused(stub.EnqueueTask(KEYED, metadata=producer))
@@ -91,7 +91,7 @@ async def test_a_full_redis_is_told_with_the_time_to_wait(stub: Any, producer: M
     assert "Redis has no memory left" in text
 
 
-async def test_without_redis_callers_are_told_to_try_again(
+async def test_without_redis_callers_are_asked_to_try_again(
     server: OwnServer, redis_url: str, producer: Metadata
 ) -> None:
     with Proxy(server.port) as proxy:

@@ -73,7 +73,7 @@ async def test_an_ended_job_runs_once_more_without_its_old_result(
 
 
 @pytest.mark.parametrize(("verb", "state"), [("requeue", "ready"), ("requeue", "running"), ("cancel", "dead")])
-async def test_what_a_state_does_not_allow_is_a_conflict(
+async def test_an_action_in_the_wrong_state_is_a_conflict(
     verb: str, state: str, client: Client, admin: dict[str, str], store: Store
 ) -> None:
     match state:

@@ -161,7 +161,7 @@ async def test_an_id_nobody_has_is_not_found(job_id: str, client: Client, admin:
     assert answer.headers["content-type"] == "application/problem+json"
 
 
-async def test_secrets_in_a_payload_are_masked_for_everybody(client: Client, admin: dict[str, str]) -> None:
+async def test_secrets_in_a_payload_are_masked_for_all_users(client: Client, admin: dict[str, str]) -> None:
     asked = {"type": "mail", "payload": {"to": "ada", "smtp": {"password": "hunter2"}}}
 
     job = (await client.post("/api/jobs", json=asked, headers=admin)).json()

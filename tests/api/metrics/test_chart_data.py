@@ -115,7 +115,9 @@ async def test_extreme_instants_are_instants(at: str, client: Client, admin: dic
             assert (await client.get(path, params={name: at}, headers=admin)).status_code == 200
 
 
-async def test_types_are_told_apart_with_their_durations(client: Client, admin: dict[str, str], store: Store) -> None:
+async def test_types_are_distinguished_with_their_durations(
+    client: Client, admin: dict[str, str], store: Store
+) -> None:
     for queue in ("mail", "reports"):
         claimed = await claim_job(store, queue)
         await settle(store, claimed, Outcome.COMPLETE, job_type="echo")

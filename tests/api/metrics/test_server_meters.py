@@ -44,7 +44,7 @@ def test_an_answer_that_never_began_has_no_class_of_status() -> None:
     assert ("request_duration_seconds_count", "GET", "/livez", "none") in told(meters)
 
 
-def test_there_is_a_limit_to_what_is_told_apart() -> None:
+def test_the_number_of_distinct_labels_is_limited() -> None:
     meters = HttpMeters()
     for number in range(1500):
         meters.began()
@@ -125,7 +125,7 @@ async def test_scrapes_at_one_time_share_one_reading(monkeypatch: pytest.MonkeyP
     assert all(b"leaseforge_build_info" in page for page in (*pages, again))
 
 
-async def test_every_scrape_hears_that_redis_is_away(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_every_scrape_shows_that_redis_is_down(monkeypatch: pytest.MonkeyPatch) -> None:
     readings = Readings(StoreUnavailable("away"))
     monkeypatch.setattr(server_metrics, "read_installation", readings.read)
     scrapes = Scrapes(None, ServerMeters())  # type: ignore[arg-type]  # nothing is asked of it here

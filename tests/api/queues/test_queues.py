@@ -245,7 +245,7 @@ async def test_stats_add_up_all_queues(client: Client, admin: dict[str, str], st
     assert (stats["totals"]["enqueued"], stats["workers"], stats["slots"]) == (3, 1, 4)
 
 
-async def test_the_version_is_told_to_those_who_may_read_it(client: Client, admin: dict[str, str]) -> None:
+async def test_the_version_is_reported_to_those_who_may_read_it(client: Client, admin: dict[str, str]) -> None:
     answer = await client.get("/api/system/version", headers=admin)
 
     assert set(answer.json()) == {"version", "python", "environment"}

@@ -52,7 +52,7 @@ def test_almost_right_jobs_whole_or_torn_are_read_or_refused(asked: dict[str, An
 
 @given(ALMOST_JOBS)
 @pytest.mark.slow
-def test_what_is_read_becomes_a_job_or_is_refused_too(asked: dict[str, Any]) -> None:
+def test_parsed_input_becomes_a_job_or_is_refused_too(asked: dict[str, Any]) -> None:
     request = read_or_refuse(json.dumps(asked).encode(), JobRequest)
     if request is None:
         return

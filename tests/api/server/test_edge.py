@@ -54,7 +54,7 @@ async def test_every_answer_carries_the_security_headers(method: str, path: str,
     assert re.fullmatch(r"[0-9a-f]{32}", headers["x-request-id"])
 
 
-async def test_behind_https_browsers_are_told_to_stay_there(store: Store) -> None:
+async def test_responses_behind_https_have_the_hsts_header(store: Store) -> None:
     async with serving(store, WEB_URL="https://jobs.example.com") as secure:
         headers = (await secure.get("/livez")).headers
 
@@ -107,7 +107,7 @@ async def test_an_error_is_one_document_with_all_its_parts(client: Client) -> No
 
 
 @pytest.mark.parametrize("fault", [RuntimeError, RecursionError])
-async def test_a_fault_of_ours_tells_the_caller_nothing_but_where_it_is_logged(
+async def test_an_internal_error_reveals_only_where_it_is_logged(
     client: Client, admin: dict[str, str], monkeypatch: pytest.MonkeyPatch, fault: type[Exception]
 ) -> None:
     def broken(*_: object) -> None:

@@ -177,7 +177,7 @@ async def test_without_redis_nothing_opens_and_the_process_stays_alive(cut_off: 
     assert login.status_code == 503
 
 
-async def test_without_redis_metrics_tell_what_the_process_knows_itself(cut_off: Client) -> None:
+async def test_without_redis_metrics_report_what_the_process_knows_itself(cut_off: Client) -> None:
     await cut_off.get("/livez")
 
     with capture_logs() as logs:

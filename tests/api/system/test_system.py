@@ -44,7 +44,7 @@ async def test_stats_have_the_numbers_an_overview_needs(client: Client, admin: d
     assert {name: stats[name] for name in wanted} == wanted
 
 
-async def test_health_tells_what_redis_is(client: Client, bearer: Bearer) -> None:
+async def test_health_reports_what_redis_is(client: Client, bearer: Bearer) -> None:
     health = (await client.get("/api/system/health", headers=bearer(Role.VIEWER))).json()
 
     assert health["redis"]["version"] != "unknown"

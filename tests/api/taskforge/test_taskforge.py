@@ -57,7 +57,7 @@ async def test_a_job_is_taken_with_a_line_of_text_and_its_id(
     }
 
 
-async def test_what_is_left_out_has_taskforges_defaults(client: Client, admin: dict[str, str]) -> None:
+async def test_omitted_fields_have_taskforges_defaults(client: Client, admin: dict[str, str]) -> None:
     for body in ({}, {"priority": None, "max_retries": None}, {"id": "mine", "status": "completed", "attempts": 7}):
         job_id = await enqueued(client, admin, **body)
 
@@ -211,7 +211,7 @@ async def test_other_methods_are_405(client: Client, admin: dict[str, str]) -> N
         assert set(answer.headers["allow"].split(", ")) == allowed
 
 
-async def test_who_may_do_what_is_as_everywhere(client: Client, bearer: Bearer, store: Store) -> None:
+async def test_the_usual_permissions_apply(client: Client, bearer: Bearer, store: Store) -> None:
     producer, viewer = bearer(Role.PRODUCER), bearer(Role.VIEWER)
     own = await enqueued(client, producer, payload={"password": "hunter2", "to": "ada"})
     other = new_job("echo", {})

@@ -167,7 +167,7 @@ async def test_names_of_service_tokens_are_unique_while_they_live(client: Client
         ({"permissions": ["everything"]}, 400),
     ],
 )
-async def test_what_an_operator_may_not_make(
+async def test_forbidden_requests_of_an_operator_are_refused(
     client: Client, bearer: Bearer, asked: dict[str, Any], status: int
 ) -> None:
     answer = await client.post("/api/tokens", json={"name": "x"} | asked, headers=bearer(Role.OPERATOR))

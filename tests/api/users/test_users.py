@@ -289,7 +289,7 @@ async def test_an_api_token_neither_refreshes_nor_changes_its_owners_affairs(
     assert [answer.status_code for answer in answers] == [403] * 4
 
 
-async def test_what_is_masked_is_revealed_to_those_who_may_and_it_is_written_down(
+async def test_revealing_masked_values_needs_permission_and_is_audited(
     client: Client, admin: dict[str, str], bearer: Bearer
 ) -> None:
     job = {"type": "echo", "payload": {"user": "ada", "password": "hunter2 hunter2"}}

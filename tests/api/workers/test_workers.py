@@ -25,7 +25,7 @@ async def test_one_worker_is_found_among_many(client: Client, admin: dict[str, s
 
 
 @pytest.mark.parametrize("command", ["quiet", "resume", "stop"])
-async def test_a_command_is_heard_at_the_workers_next_report(
+async def test_a_command_arrives_with_the_workers_next_report(
     command: str, client: Client, admin: dict[str, str], store: Store
 ) -> None:
     await report_worker(store, "one")
@@ -62,7 +62,7 @@ async def test_odd_names_are_names(worker_id: str, client: Client, admin: dict[s
     assert (await store.run(register_worker(worker_report(worker_id)))).command == "quiet"
 
 
-async def test_wrong_bodies_and_callers_are_not_heard(client: Client, bearer: Bearer, store: Store) -> None:
+async def test_wrong_bodies_and_callers_are_refused(client: Client, bearer: Bearer, store: Store) -> None:
     await report_worker(store, "one")
     operator = bearer(Role.OPERATOR)
 

@@ -82,7 +82,7 @@ async def test_a_name_nobody_has_is_not_logged_because_people_type_their_passwor
     assert "my-secret-password" not in repr(lines)
 
 
-async def test_whoever_fails_too_often_has_to_wait_even_with_the_right_password(accounts: PasswordLogin) -> None:
+async def test_a_user_who_fails_too_often_has_to_wait_even_with_the_right_password(accounts: PasswordLogin) -> None:
     await accounts.bootstrap([ADA])
     for _ in range(3):
         await accounts.authenticate("ada", "wrong", address=HERE)
@@ -136,9 +136,7 @@ async def test_an_account_that_was_changed_by_other_means_is_left_alone(
 
 
 @pytest.mark.parametrize("origin", ["oidc", "cli", "api"])
-async def test_a_name_somebody_else_has_is_told_at_each_start(
-    accounts: PasswordLogin, store: Store, origin: Origin
-) -> None:
+async def test_a_taken_name_is_reported_at_each_start(accounts: PasswordLogin, store: Store, origin: Origin) -> None:
     encoded = "" if origin == "oidc" else "somebody's own"
     await store.run(create_account("ada", password_hash=encoded, roles=[Role.VIEWER], origin=origin))
     before = await stored(store)

@@ -44,7 +44,7 @@ async def test_the_wait_doubles_with_every_further_failure(store: Store) -> None
     assert 2_390 < refused.value.retry_after_s <= 2_400
 
 
-async def test_the_cap_holds_however_long_somebody_goes_on(store: Store) -> None:
+async def test_the_cap_holds_however_long_a_user_goes_on(store: Store) -> None:
     await fail(LoginThrottle(store, AttemptRate(free_for_account=0, free_for_address=1_000, base_ms=0)), 40)
     capped = LoginThrottle(
         store, AttemptRate(free_for_account=0, free_for_address=1_000, base_ms=600_000, cap_ms=1_200_000)

@@ -70,7 +70,7 @@ async def test_people_are_who_they_are_though_their_address_changes(
     assert (await account(store)).username == ADA
 
 
-async def test_whoever_gets_the_address_of_somebody_else_does_not_get_the_account(
+async def test_a_reassigned_address_gives_no_access_to_the_old_account(
     site: Site, fake: FakeProvider, store: Store
 ) -> None:
     await enter(site, fake, groups=["ops"])
@@ -108,9 +108,7 @@ async def test_roles_follow_the_provider_and_new_ones_end_old_sessions(
     assert (await same.client.get("/console")).status_code == 303
 
 
-async def test_whoever_is_on_no_list_is_kept_out_and_gets_no_account(
-    site: Site, fake: FakeProvider, store: Store
-) -> None:
+async def test_an_unlisted_user_is_kept_out_and_gets_no_account(site: Site, fake: FakeProvider, store: Store) -> None:
     _, answer = await enter(site, fake)
 
     assert answer.status_code == 403
@@ -129,7 +127,7 @@ async def test_a_missing_groups_claim_is_explained(site, fake, claims, is_explai
     assert (answer.status_code, hint in answer.json()["detail"]) == (403, is_explained)
 
 
-async def test_whoever_was_taken_off_the_lists_loses_roles_and_sessions(
+async def test_a_user_who_was_taken_off_the_lists_loses_roles_and_sessions(
     site: Site, fake: FakeProvider, store: Store
 ) -> None:
     before, _ = await enter(site, fake, email="root@example.com")
@@ -154,7 +152,7 @@ async def test_a_disabled_account_holds_against_the_provider(site: Site, fake: F
     assert (await enter(site, fake, groups=["ops"]))[1].status_code == 303
 
 
-async def test_a_removed_account_is_made_anew(site: Site, fake: FakeProvider, store: Store) -> None:
+async def test_a_removed_account_is_created_again(site: Site, fake: FakeProvider, store: Store) -> None:
     before, _ = await enter(site, fake, groups=["ops"])
     await users(store).delete(ADA, by=None)
 
@@ -165,7 +163,7 @@ async def test_a_removed_account_is_made_anew(site: Site, fake: FakeProvider, st
     assert (await before.client.get("/console")).status_code == 303
 
 
-async def test_the_default_role_lets_everybody_in(serve: Serve, fake: FakeProvider, store: Store) -> None:
+async def test_the_default_role_lets_all_users_in(serve: Serve, fake: FakeProvider, store: Store) -> None:
     site = await serve(fake, DEFAULT_ROLE="viewer")
 
     await enter(site, fake)
@@ -173,7 +171,9 @@ async def test_the_default_role_lets_everybody_in(serve: Serve, fake: FakeProvid
     assert (await account(store)).roles == (Role.VIEWER,)
 
 
-async def test_what_the_id_token_lacks_comes_from_userinfo(site: Site, fake: FakeProvider, store: Store) -> None:
+async def test_a_claim_that_the_id_token_lacks_comes_from_userinfo(
+    site: Site, fake: FakeProvider, store: Store
+) -> None:
     fake.userinfo = (200, {"sub": "subject", "email": ADA, "email_verified": True, "groups": ["ops"]})
 
     _, answer = await enter(site, fake, email=None, email_verified=None)

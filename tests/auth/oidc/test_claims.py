@@ -68,7 +68,7 @@ def test_groups_are_compared_exactly(groups: list[str], roles: tuple[Role, ...])
     assert roles_for(person("x@example.com", *groups), lists) == roles
 
 
-def test_whoever_is_on_no_list_gets_the_default_role_or_none() -> None:
+def test_an_unlisted_user_gets_the_default_role_or_none() -> None:
     assert roles_for(person(), settings()) == ()
     assert roles_for(person(), settings(DEFAULT_ROLE="viewer")) == (Role.VIEWER,)
     assert roles_for(person(), settings(DEFAULT_ROLE="viewer", ADMIN_EMAILS="ada@example.com")) == (Role.ADMIN,)
@@ -117,7 +117,7 @@ def test_an_address_has_to_be_there_and_verified(claims: dict[str, Any], cause: 
 
 
 @pytest.mark.parametrize("flag", [True, "true"])
-def test_a_verified_address_may_be_said_in_two_ways(flag: object) -> None:
+def test_a_verified_address_may_be_marked_in_two_ways(flag: object) -> None:
     assert read_person(VERIFIED | {"email_verified": flag}, settings()).email == "ada@example.com"
 
 
@@ -134,7 +134,7 @@ def test_userinfo_is_asked_only_for_what_is_missing() -> None:
     assert not needs_userinfo(VERIFIED | {"groups": []}, settings(ADMIN_GROUPS="a"))
 
 
-def test_userinfo_of_somebody_else_is_refused() -> None:
+def test_userinfo_of_another_user_is_refused() -> None:
     for other in ({"sub": "2"}, {}, {"sub": None}):
         with pytest.raises(SsoDenied) as refused:
             merge_userinfo({"sub": "1"}, other, settings())
@@ -186,7 +186,7 @@ def test_accounts_get_proper_names(email: str) -> None:
     assert first != spare
 
 
-def test_people_are_told_apart_by_issuer_and_subject() -> None:
+def test_people_are_distinguished_by_issuer_and_subject() -> None:
     digests = {
         Person(issuer, subject, "ada@example.com", frozenset()).digest
         for issuer, subject in (("a", "b"), ("a", "c"), ("ab", ""), ("", "ab"), ("d", "b"))

@@ -146,7 +146,7 @@ async def test_redirects_are_not_followed(status: int, fake: FakeProvider) -> No
 @pytest.mark.parametrize(
     "body", [b"", b"no JSON", b"[]", b'"x"', b"\xff\xfe", b"[" * 100_000, b'{"a": "' + b"x" * MAX_BYTES + b'"}']
 )
-async def test_what_is_no_object_or_too_much_is_refused(body: bytes, fake: FakeProvider) -> None:
+async def test_a_reply_that_is_not_an_object_or_too_large_is_refused(body: bytes, fake: FakeProvider) -> None:
     fake.raw[PATH] = body
 
     with pytest.raises(SsoUnavailable) as refused:
@@ -195,7 +195,7 @@ async def test_an_answer_that_drips_ends_the_request_as_well() -> None:
         await fetcher.aclose()
 
 
-async def test_nobody_there_is_told() -> None:
+async def test_an_unreachable_server_is_reported() -> None:
     with pytest.raises(SsoUnavailable) as refused:
         await Fetcher(["127.0.0.1"]).get(f"http://127.0.0.1:{free_port()}/")
 

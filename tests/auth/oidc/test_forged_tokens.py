@@ -238,7 +238,7 @@ GOOD: dict[str, Forge] = {
 
 
 @pytest.mark.parametrize("name", GOOD)
-async def test_what_is_in_order_lets_people_in(name: str, login: AtFake) -> None:
+async def test_valid_input_lets_people_in(name: str, login: AtFake) -> None:
     login.provider.answer_with(GOOD[name](login.provider, login.asked["nonce"]))
 
     answer = await login.come_back()

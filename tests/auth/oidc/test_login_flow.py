@@ -227,7 +227,7 @@ async def test_the_way_back_must_name_the_issuer_if_the_provider_says_so(serve: 
         ("unauthorized_client", "sso-misconfigured", 503),
     ],
 )
-async def test_what_the_provider_says_instead_is_told(error: str, kind: str, status: int, login: AtFake) -> None:
+async def test_an_error_of_the_provider_is_reported(error: str, kind: str, status: int, login: AtFake) -> None:
     answer = await login.come_back(code="", error=error, error_description="<b>words</b>")
 
     assert answer.status_code == status
@@ -250,7 +250,7 @@ async def test_what_the_provider_says_instead_is_told(error: str, kind: str, sta
         (200, [], "sso-unavailable"),
     ],
 )
-async def test_what_the_token_call_says_instead_is_told(status: int, document: Any, kind: str, login: AtFake) -> None:
+async def test_an_error_of_the_token_call_is_reported(status: int, document: Any, kind: str, login: AtFake) -> None:
     login.provider.token_answer = (status, document)
 
     answer = await login.come_back()
@@ -322,7 +322,7 @@ async def test_refusals_are_pages_for_people_and_problems_for_programs(login: At
     assert problem.headers["content-type"].startswith("application/problem+json")
 
 
-async def test_a_provider_that_is_down_is_told(serve: Serve, fake: FakeProvider) -> None:
+async def test_a_provider_that_is_down_is_reported(serve: Serve, fake: FakeProvider) -> None:
     nobody = f"http://127.0.0.1:{free_port()}"
     fake.metadata["token_endpoint"] = f"{nobody}/token"
     login = await begin(await serve(fake, ADMIN_EMAILS="ada@example.com"), fake)

@@ -115,7 +115,7 @@ async def test_after_a_failure_nobody_asks_for_a_moment(provider: Provider, fake
         ({"token_endpoint_auth_methods_supported": ["private_key_jwt"]}, "no_client_auth"),
     ],
 )
-async def test_a_description_that_does_not_fit_is_told_with_its_cause(
+async def test_a_description_that_does_not_fit_is_reported_with_its_cause(
     changed: dict[str, Any], cause: str, provider: Provider, fake: FakeProvider
 ) -> None:
     fake.metadata |= changed
@@ -166,7 +166,7 @@ async def test_a_key_is_good_for_its_own_algorithm_only(provider: Provider, fake
     assert await provider.key(kid="one", algorithm="HS256") is None
 
 
-async def test_a_failure_is_told_again_without_growing(provider: Provider, fake: FakeProvider) -> None:
+async def test_a_failure_is_reported_again_without_growing(provider: Provider, fake: FakeProvider) -> None:
     fake.statuses[DISCOVERY] = 500
     depths = []
     for _ in range(5):

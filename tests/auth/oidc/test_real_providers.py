@@ -62,7 +62,7 @@ async def way_back(browser: Browser, provider: RealProvider, name: str, *, retur
     return address
 
 
-async def test_somebody_of_the_list_logs_in(site: Site, provider: RealProvider, store: Store) -> None:
+async def test_a_listed_user_logs_in(site: Site, provider: RealProvider, store: Store) -> None:
     browser = await site.browser()
 
     page = await log_in(browser, provider, "ada", return_to="/console/workers")
@@ -96,7 +96,7 @@ async def test_nested_roles_of_the_certified_provider_give_roles(serve: Serve, c
     assert nobody.status_code == 403
 
 
-async def test_whoever_is_on_no_list_is_told_whom_to_ask(site: Site, provider: RealProvider) -> None:
+async def test_an_unlisted_user_sees_whom_to_ask(site: Site, provider: RealProvider) -> None:
     browser = await site.browser()
 
     page = await log_in(browser, provider, "norbert")
@@ -108,7 +108,7 @@ async def test_whoever_is_on_no_list_is_told_whom_to_ask(site: Site, provider: R
     assert (await browser.client.get("/console")).status_code == 303
 
 
-async def test_whoever_was_refused_can_come_back_as_somebody_else(serve: Serve, certified: RealProvider) -> None:
+async def test_a_refused_user_can_log_in_with_another_account(serve: Serve, certified: RealProvider) -> None:
     site = await serve(certified, ADMIN_EMAILS="ada@example.com")
     browser = await site.browser()
     refused = await log_in(browser, certified, "norbert")
@@ -218,7 +218,7 @@ async def test_a_wrong_client_secret_is_the_administrators_business(serve: Serve
     assert "wrong" not in words(page.text)
 
 
-async def test_an_issuer_that_is_written_differently_is_told(serve: Serve, provider: RealProvider) -> None:
+async def test_an_issuer_that_is_written_differently_is_reported(serve: Serve, provider: RealProvider) -> None:
     site = await serve(provider, ISSUER=f"{provider.issuer}/")
 
     page = await (await site.browser()).open("/api/auth/oidc/login")

@@ -144,5 +144,5 @@ def test_a_new_secret_in_front_leaves_old_tokens_valid_until_the_old_secret_is_d
         TokenKeys([OTHER]).read(old)
 
 
-def test_the_key_id_tells_nothing_of_the_secret() -> None:
+def test_the_key_id_reveals_nothing_of_the_secret() -> None:
     assert SECRET not in json.dumps(jwt.get_unverified_header(KEYS.issue("ada", epoch=7, ttl_s=60)))

@@ -74,7 +74,7 @@ def test_a_busy_server_is_asked_again_with_the_same_key(scripted: str) -> None:
     assert Script.seen == [("POST", "/prefix/api/jobs", "k", b'{"a":1}')] * 3
 
 
-def test_a_server_that_stays_busy_is_told_with_its_request_id(scripted: str) -> None:
+def test_a_server_that_stays_busy_is_reported_with_its_request_id(scripted: str) -> None:
     Script.answers[:] = [BUSY] * 3
 
     with ApiClient(scripted) as client, pytest.raises(Refused) as failed:
@@ -92,7 +92,7 @@ def test_a_connection_the_server_has_closed_meanwhile_is_opened_again(scripted: 
         assert client.get("queues") == {"ok": True}
 
 
-def test_no_answer_on_a_new_connection_is_told_in_the_end() -> None:
+def test_no_answer_on_a_new_connection_is_reported_in_the_end() -> None:
     url = f"http://127.0.0.1:{free_port()}"
 
     with ApiClient(url, max_attempts=1) as client, pytest.raises(Unreachable, match="no response from") as failed:
@@ -113,7 +113,7 @@ def test_a_server_that_never_answers_is_given_up() -> None:
     ("status", "code"),
     [(400, 1), (401, 11), (403, 12), (404, 13), (409, 14), (422, 14), (429, 10), (500, 1), (302, 1)],
 )
-def test_every_refusal_has_its_exit_code_whoever_answers(status: int, code: int, scripted: str) -> None:
+def test_every_refusal_of_any_server_has_its_exit_code(status: int, code: int, scripted: str) -> None:
     Script.answers[:] = [(status, {"Location": "http://elsewhere.invalid/"}, b"<html>not ours</html>")]
 
     with ApiClient(scripted, "secret") as client, pytest.raises(Refused) as failed:
@@ -125,7 +125,7 @@ def test_every_refusal_has_its_exit_code_whoever_answers(status: int, code: int,
     assert len(Script.seen) == 1
 
 
-def test_an_answer_that_is_no_json_is_no_answer_of_ours(scripted: str) -> None:
+def test_a_response_that_is_not_json_is_refused(scripted: str) -> None:
     Script.answers[:] = [(200, {}, b"<html>")]
 
     with ApiClient(scripted) as client, pytest.raises(CommandFailed, match="is this a Leaseforge server"):
@@ -161,6 +161,6 @@ def test_a_search_that_finds_little_goes_on_and_adds_up_what_it_looked_at(script
     assert Script.seen[0][1] == "/prefix/api/jobs?limit=50&state=dead&state=ready"
 
 
-def test_what_comes_from_elsewhere_cannot_steer_the_terminal_or_the_path() -> None:
+def test_untrusted_text_cannot_steer_the_terminal_or_the_path() -> None:
     assert printable("a\x1b[2Jb\nc") == "a�[2Jb�c"
     assert segment("../x?y#z") == "..%2Fx%3Fy%23z"

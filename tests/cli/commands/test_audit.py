@@ -33,7 +33,7 @@ def write(redis_url: str, count: int, *, secret: str = SECRET, queue: str = "q")
     asyncio.run(act())
 
 
-def test_an_intact_trail_is_said_to_be_and_leaves_a_head(run: Run, redis_url: str) -> None:
+def test_an_intact_trail_is_confirmed_and_leaves_a_head(run: Run, redis_url: str) -> None:
     write(redis_url, 3)
 
     checked = run("audit", "verify")
@@ -62,7 +62,7 @@ def test_a_removed_entry_is_named(run: Run, redis_url: str) -> None:
     assert "entry 3: missing" in checked.out
 
 
-def test_another_secret_is_told_apart_from_tampering(run: Run, redis_url: str) -> None:
+def test_another_secret_is_distinguished_from_tampering(run: Run, redis_url: str) -> None:
     write(redis_url, 2, secret="another secret than the one that is given here")
 
     checked = run("audit", "verify")

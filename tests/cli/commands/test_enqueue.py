@@ -64,7 +64,7 @@ def test_a_repeat_with_its_key_prints_the_first_id(run: Run) -> None:
         (["--max-attempts", "-1"], ExitCode.FAILED, "max_attempts: must be a whole number"),
     ],
 )
-def test_what_is_wrong_is_one_line(run: Run, arguments: list[str], code: ExitCode, said: str) -> None:
+def test_a_mistake_is_one_line(run: Run, arguments: list[str], code: ExitCode, said: str) -> None:
     failed = run("enqueue", "echo", *arguments)
 
     assert (failed.code, failed.out) == (code, "")

@@ -135,7 +135,7 @@ def test_a_job_that_cannot_be_requeued_is_a_conflict(run: Run, api_store: SyncSt
     assert "invalid-transition, request " in failed.err
 
 
-def test_what_a_job_logged_is_printed(run: Run, api_store: SyncStore) -> None:
+def test_the_log_of_a_job_is_printed(run: Run, api_store: SyncStore) -> None:
     job_id = add(api_store, "cli.log")
 
     assert run("jobs", "log", job_id).out.split() == ["at", "line"]

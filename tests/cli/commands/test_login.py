@@ -88,7 +88,7 @@ def test_a_login_others_could_read_is_not_used(run: Run, url: str, config_home: 
     assert "other users can read" in failed.err
 
 
-def test_a_damaged_login_is_told(run: Run, url: str, config_home: Path) -> None:
+def test_a_damaged_login_is_reported(run: Run, url: str, config_home: Path) -> None:
     log_in(run, url)
     kept(config_home).write_text('{"url": 1}')
 

@@ -41,7 +41,9 @@ def port() -> Iterator[int]:
 
 
 @pytest.mark.parametrize("part", sorted(ADDRESSES))
-def test_what_lives_is_not_ready_without_redis(part: str, port: int, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_live_process_is_not_ready_without_redis(
+    part: str, port: int, run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv(ADDRESSES[part][0], f":{port}")
 
     alive, ready = run("probe", part), run("probe", part, "--ready")
@@ -60,7 +62,7 @@ def test_nobody_there_is_a_no(run: Run, monkeypatch: pytest.MonkeyPatch) -> None
     assert "no response from the server at 127.0.0.1" in ended.err
 
 
-def test_a_wrong_address_is_told_as_the_part_itself_would(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_wrong_address_is_reported_as_the_part_itself_would(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LEASEFORGE_METRICS_ADDR", "nonsense")
 
     ended = run("probe", "worker")

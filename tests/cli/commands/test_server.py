@@ -33,7 +33,7 @@ def test_invalid_settings_are_one_line(
     assert "Traceback" not in failed.err
 
 
-def test_a_taken_address_is_told(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_taken_address_is_reported(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         monkeypatch.setenv("LEASEFORGE_API_ADDR", f"127.0.0.1:{port}")

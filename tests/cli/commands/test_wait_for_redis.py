@@ -32,7 +32,7 @@ def test_it_ends_well_once_redis_is_there(processes: Start, tmp_path: Path) -> N
     assert "Redis is ready: " in process.output()
 
 
-def test_a_password_is_not_said_and_the_end_of_patience_is_told(processes: Start, tmp_path: Path) -> None:
+def test_the_timeout_is_reported_without_the_password(processes: Start, tmp_path: Path) -> None:
     process = waiting(processes, f"unix://ada:hush@{tmp_path}/none.sock", "--timeout", "0")
 
     assert process.wait(within_s=60) == ExitCode.STORE_UNAVAILABLE
@@ -40,7 +40,7 @@ def test_a_password_is_not_said_and_the_end_of_patience_is_told(processes: Start
     assert "hush" not in process.output()
 
 
-def test_what_waiting_does_not_mend_ends_it_at_once(processes: Start, redis_url: str) -> None:
+def test_a_permanent_error_ends_it_at_once(processes: Start, redis_url: str) -> None:
     with raw_client(redis_url) as client:
         client.set(system_key("schema"), 999)
     process = waiting(processes, redis_url)

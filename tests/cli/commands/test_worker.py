@@ -70,7 +70,7 @@ def test_a_module_of_the_current_folder_runs_jobs_until_sigterm(worker: Start, s
         (["--demo"], {"LEASEFORGE_LEASE_SECONDS": "soon"}, ExitCode.SETTINGS, "LEASEFORGE_LEASE_SECONDS: must be"),
     ],
 )
-def test_what_is_wrong_is_one_line_and_its_own_exit_code(
+def test_a_mistake_is_one_line_and_its_own_exit_code(
     run: Run, monkeypatch: pytest.MonkeyPatch, arguments: list[str], env: dict[str, str], code: ExitCode, said: str
 ) -> None:
     monkeypatch.setattr(sys, "path", [*sys.path])  # the worker adds the current folder
@@ -105,7 +105,7 @@ def test_probes_of_several_processes_can_be_turned_off_by_an_option(worker: Star
         assert running.wait() == ExitCode.OK
 
 
-def test_a_taken_probe_address_is_told(worker: Start) -> None:
+def test_a_taken_probe_address_is_reported(worker: Start) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
         failed = worker("--demo", "--metrics-addr", address)

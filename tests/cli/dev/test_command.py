@@ -296,7 +296,7 @@ def test_tasks_that_cannot_be_loaded_end_everything_with_one_clear_line(developm
         ("REDIS_URL", "unix:///nowhere", ExitCode.STORE_UNAVAILABLE, "Redis"),
     ],
 )
-def test_what_is_wrong_is_told_in_one_line(
+def test_a_mistake_is_reported_in_one_line(
     run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, name: str, value: str, code: ExitCode, said: str
 ) -> None:
     monkeypatch.setenv("LEASEFORGE_API_ADDR", f"127.0.0.1:{free_port()}")
@@ -310,7 +310,7 @@ def test_what_is_wrong_is_told_in_one_line(
     assert said in line
 
 
-def test_a_port_in_use_is_told_before_anything_is_started(
+def test_a_port_in_use_is_reported_before_anything_is_started(
     run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:

@@ -151,7 +151,7 @@ async def test_a_job_that_has_changed_refuses_the_action_and_shows_its_state(
     assert row.entry.result == "refused"
 
 
-async def test_what_was_to_be_cancelled_before_it_runs_is_not_stopped_while_it_runs(
+async def test_a_job_that_was_to_be_cancelled_before_it_runs_is_not_stopped_while_it_runs(
     operator: Visitor, store: Store
 ) -> None:
     job_id = await ready(store)
@@ -165,7 +165,7 @@ async def test_what_was_to_be_cancelled_before_it_runs_is_not_stopped_while_it_r
     assert "now running" in words(answer.text)
 
 
-async def test_what_was_dead_when_it_was_shown_is_not_deleted_after_somebody_put_it_back(
+async def test_a_job_that_was_dead_when_it_was_shown_is_not_deleted_after_a_user_put_it_back(
     operator: Visitor, store: Store
 ) -> None:
     job_id = await dead(store)

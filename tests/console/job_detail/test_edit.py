@@ -127,7 +127,7 @@ async def test_a_masked_value_typed_over_is_replaced_and_not_shown(operator: Vis
         (lambda _: "<script>alert(1)</script>", "Invalid character: line 1, column 1."),
     ],
 )
-async def test_what_is_wrong_is_said_with_its_place_and_nothing_is_lost(
+async def test_a_mistake_is_shown_with_its_place_and_nothing_is_lost(
     operator: Visitor, store: Store, change: Callable[[str], str], told: str
 ) -> None:
     job_id = await dead_job(store)
@@ -155,7 +155,7 @@ async def test_what_is_wrong_is_said_with_its_place_and_nothing_is_lost(
         (b"{{ 7 * 7 }}", "text/<script>", "text/<script>, not JSON"),
     ],
 )
-async def test_what_cannot_be_edited_is_said_plainly(
+async def test_a_payload_that_cannot_be_edited_gets_an_explanation(
     operator: Visitor, store: Store, payload: bytes, content_type: str, told: str
 ) -> None:
     job_id = await dead_job(store, payload, content_type=content_type)
@@ -213,7 +213,7 @@ async def test_a_job_that_was_retried_meanwhile_is_left_as_it_is(operator: Visit
     assert (job.state, job.payload) == (JobState.DEAD, PAYLOAD)
 
 
-async def test_who_may_only_look_cannot_edit(visit: Callable[[Role], Any], store: Store) -> None:
+async def test_a_viewer_cannot_edit(visit: Callable[[Role], Any], store: Store) -> None:
     job_id = await dead_job(store)
     viewer = await visit(Role.VIEWER)
 

@@ -65,7 +65,7 @@ async def test_the_pages_of_a_job_obey_nothing(operator: Visitor, store: Store) 
     assert json.loads(typed_in(pages[2].text)) == PAYLOAD
 
 
-async def test_what_was_typed_obeys_nothing_either(operator: Visitor, store: Store) -> None:
+async def test_typed_input_is_escaped_too(operator: Visitor, store: Store) -> None:
     sent = hidden_fields((await operator.get("/console/jobs/new")).text, "/console/jobs/new")
 
     for text in TEXTS[:-1]:

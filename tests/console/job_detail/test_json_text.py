@@ -21,7 +21,7 @@ def test_layout_changes_and_digits_do_not() -> None:
     assert pretty("17") == "17"
 
 
-def test_what_cannot_be_seen_is_written_as_an_escape_of_the_same_value() -> None:
+def test_an_invisible_character_is_written_as_an_escape_of_the_same_value() -> None:
     text = json.dumps({"a\u202e": "b\u200b"}, ensure_ascii=False)
 
     assert "\u202e" not in pretty(text)
@@ -107,7 +107,7 @@ def test_a_fault_has_its_place(text: str, line: int, column: int) -> None:
         (r'{"a": "\ud83d", "b": {"c": 1}}', r"\ud83d", 8),
     ],
 )
-def test_half_a_character_is_told_as_such_and_where_it_stands(text: str, half: str, column: int) -> None:
+def test_half_a_character_is_reported_with_its_position(text: str, half: str, column: int) -> None:
     fault = find_json_error(text)
 
     assert str(fault) == f"{half} is half of a character, and its other half is missing: line 1, column {column}."
@@ -118,7 +118,7 @@ def test_a_whole_pair_and_what_only_looks_like_half_of_one_are_taken(text: str) 
     assert find_json_error(text) is None
 
 
-def test_a_text_that_ends_too_early_is_told_so_though_it_holds_escapes() -> None:
+def test_a_truncated_text_with_escapes_is_reported_as_truncated() -> None:
     assert str(find_json_error(r'{"a": "\ud83d\ude00')).startswith("The JSON ends too early")
 
 

@@ -99,7 +99,7 @@ async def test_a_form_changed_after_it_was_sent_is_asked_about(operator: Visitor
     assert made.headers["location"] != first.headers["location"]
 
 
-async def test_all_that_is_wrong_is_said_at_once_and_what_was_typed_stays(operator: Visitor, store: Store) -> None:
+async def test_all_mistakes_are_shown_at_once_and_the_input_stays(operator: Visitor, store: Store) -> None:
     _, answer = await fill(
         operator,
         queue="no such name!",
@@ -144,7 +144,7 @@ async def test_all_that_is_wrong_is_said_at_once_and_what_was_typed_stays(operat
         ({"at": "9999-12-31T23:59:59"}, "Must be within 10 years."),
     ],
 )
-async def test_single_mistakes_are_said_beside_their_field(
+async def test_single_mistakes_are_shown_beside_their_field(
     operator: Visitor, store: Store, fields: dict[str, str], told: str
 ) -> None:
     _, answer = await fill(operator, **fields)
@@ -217,7 +217,7 @@ async def test_a_viewer_finds_no_form(visit: Callable[[Role], Any], store: Store
     assert "New job" not in words((await viewer.get("/console/jobs")).text)
 
 
-async def test_a_worker_that_does_not_know_the_type_is_told_about(operator: Visitor, store: Store) -> None:
+async def test_a_worker_that_does_not_know_the_type_is_reported(operator: Visitor, store: Store) -> None:
     await report_worker(store, "w1")
     for queue in ("default", "mail"):
         await store.run(enqueue_job(new_job("echo", queue=queue)))

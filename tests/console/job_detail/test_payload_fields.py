@@ -79,7 +79,7 @@ Wide = msgspec.defstruct("Wide", [(f"f{number}", int) for number in range(MAX_FI
 
 
 @pytest.mark.parametrize("declared", [int, list[int], dict[str, int], Any, Order | None, Wide])
-def test_what_is_no_object_of_some_members_is_typed_as_json(declared: Any) -> None:
+def test_a_payload_without_named_fields_is_typed_as_json(declared: Any) -> None:
     found = form_for(declared)
 
     assert (found is not None) is (declared == Order | None)
@@ -112,7 +112,7 @@ def test_a_member_that_says_nonsense_is_typed_as_json() -> None:
     assert {one.kind for one in form.fields} == {"json"}
 
 
-def test_what_is_typed_becomes_the_payload_and_what_is_empty_is_left_out() -> None:
+def test_input_becomes_the_payload_without_its_empty_fields() -> None:
     form = form_for(Order)
     assert form is not None
 
@@ -156,7 +156,7 @@ def test_what_is_typed_becomes_the_payload_and_what_is_empty_is_left_out() -> No
         ("level", "3", "must be a listed option"),
     ],
 )
-def test_what_is_wrong_is_said_of_its_field(field: str, text: str, told: str) -> None:
+def test_an_error_names_its_field(field: str, text: str, told: str) -> None:
     form = form_for(Order)
     assert form is not None
 

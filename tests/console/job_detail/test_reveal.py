@@ -64,7 +64,7 @@ async def test_a_reason_reveals_once_and_is_found_in_the_audit(admin: Visitor, s
     assert "customer asks, ticket 17" in (await admin.get(f"/console/audit{link}")).text
 
 
-async def test_what_is_revealed_can_be_kept_as_a_file_and_is_written_down_again(admin: Visitor, store: Store) -> None:
+async def test_a_revealed_value_can_be_downloaded_and_is_audited_again(admin: Visitor, store: Store) -> None:
     job_id = await completed(store)
     await admin.get(f"/console/jobs/{job_id}/reveal")
     shown = await admin.post(f"/console/jobs/{job_id}/reveal", reason="ticket 17")

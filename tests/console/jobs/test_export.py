@@ -180,7 +180,7 @@ async def test_a_file_that_is_cut_says_so(operator: Visitor, store: Store, monke
     assert "cut" not in (await exported(operator, "jobs.jsonl"))[-1]
 
 
-async def test_who_exported_what_is_kept(operator: Visitor, store: Store) -> None:
+async def test_an_export_is_audited(operator: Visitor, store: Store) -> None:
     await enqueue(store)
 
     with capture_logs() as written:

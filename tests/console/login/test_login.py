@@ -63,7 +63,7 @@ async def test_a_login_leads_to_pages_of_the_console_only(visit: Visit, leads: s
     assert answer.headers["location"] == "/console"
 
 
-async def test_wrong_name_and_wrong_password_are_told_alike(visit: Visit, stranger: Visitor) -> None:
+async def test_wrong_name_and_wrong_password_get_the_same_error(visit: Visit, stranger: Visitor) -> None:
     await visit(Role.VIEWER)
     stranger.client.cookies.clear()
 
@@ -75,7 +75,7 @@ async def test_wrong_name_and_wrong_password_are_told_alike(visit: Visit, strang
     assert "set-cookie" not in wrong_password.headers
 
 
-async def test_too_many_attempts_are_told_to_wait(stranger: Visitor) -> None:
+async def test_too_many_attempts_are_throttled(stranger: Visitor) -> None:
     for _ in range(40):
         answer = await stranger.post("/console/login", username="viewer", password="not it")
         if answer.status_code == 429:
@@ -91,7 +91,7 @@ async def test_a_login_from_another_site_is_refused(stranger: Visitor) -> None:
     assert answer.status_code == 403
 
 
-async def test_somebody_logged_in_is_led_on(operator: Visitor) -> None:
+async def test_a_logged_in_user_is_redirected(operator: Visitor) -> None:
     answer = await operator.get("/console/login?next=/console/workers")
 
     assert (answer.status_code, answer.headers["location"]) == (303, "/console/workers")
@@ -127,7 +127,7 @@ async def test_the_front_door_leads_to_the_console(stranger: Visitor) -> None:
     assert (answer.status_code, answer.headers["location"]) == (302, "/console")
 
 
-async def test_a_role_that_may_see_nothing_is_told_so(visit: Visit, store: Store) -> None:
+async def test_a_role_that_may_see_nothing_gets_an_explanation(visit: Visit, store: Store) -> None:
     visitor: Visitor = await visit(Role.PRODUCER)
 
     answer = await visitor.get("/console")
@@ -137,7 +137,7 @@ async def test_a_role_that_may_see_nothing_is_told_so(visit: Visit, store: Store
 
 
 @pytest.mark.parametrize("htmx", [False, True])
-async def test_an_action_of_an_ended_session_was_not_done_and_that_is_told(
+async def test_an_action_of_an_ended_session_was_not_done_and_that_is_reported(
     operator: Visitor, store: Store, htmx: bool
 ) -> None:
     await store.run(enqueue_job(new_job("echo", queue="mail")))

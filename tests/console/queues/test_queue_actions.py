@@ -29,7 +29,7 @@ async def ready(store: Store, queue: str = "mail") -> int:
     return (await store.run(get_queue(queue))).counts[JobState.READY]
 
 
-async def test_pausing_leads_back_and_the_next_page_tells_about_it_once(operator: Visitor, store: Store) -> None:
+async def test_pausing_leads_back_and_the_next_page_reports_it_once(operator: Visitor, store: Store) -> None:
     await enqueue(store)
     await operator.get("/console/queues")
 

@@ -39,7 +39,7 @@ async def limits_of(store: Store) -> QueueLimits:
     return (await store.run(get_queue("mail"))).limits
 
 
-def test_what_is_typed_becomes_the_engines_values() -> None:
+def test_input_becomes_the_engines_values() -> None:
     values = settings.read_values(typed(max_running="1,000", rate="0.5", keep_ms="1.5 h", dead_keep_ms="30 d"))
 
     assert values == {
@@ -71,7 +71,7 @@ def test_what_is_typed_becomes_the_engines_values() -> None:
         ({"dead_keep": "\N{ARABIC-INDIC DIGIT THREE}"}, ["dead_keep"]),
     ],
 )
-def test_what_cannot_be_is_named_with_its_bounds(fields: dict[str, str], wrong: list[str]) -> None:
+def test_an_invalid_value_is_named_with_its_bounds(fields: dict[str, str], wrong: list[str]) -> None:
     with pytest.raises(BadInput) as caught:
         settings.read_values(typed(**fields))
 

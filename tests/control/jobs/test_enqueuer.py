@@ -132,7 +132,7 @@ async def test_a_job_alone_is_on_its_way_before_anything_else_runs_and_no_task_i
 
 
 @either_way
-async def test_what_arrives_while_a_call_is_under_way_leaves_together_in_order(
+async def test_jobs_that_arrive_during_a_call_are_sent_together_in_order(
     enqueuer: Enqueuer, watched: WatchedStore, store: Store
 ) -> None:
     watched.gate.clear()
@@ -215,7 +215,7 @@ async def test_a_job_the_script_breaks_on_fails_alone(enqueuer: Enqueuer, redis_
 
 
 @pytest.mark.parametrize("error", [StoreFull("full"), StoreUnavailable("away"), ZeroDivisionError("a defect")])
-async def test_what_fails_the_whole_call_reaches_all_and_the_next_call_is_not_affected(
+async def test_an_error_of_the_whole_call_reaches_all_and_the_next_call_is_not_affected(
     error: Exception, enqueuer: Enqueuer, watched: WatchedStore
 ) -> None:
     watched.error = error
@@ -228,7 +228,7 @@ async def test_what_fails_the_whole_call_reaches_all_and_the_next_call_is_not_af
 
 
 @either_way
-async def test_what_failed_is_forgotten_with_all_that_was_sent_and_waits_for_no_collector(is_alone: bool) -> None:
+async def test_a_failed_call_frees_its_data_without_the_garbage_collector(is_alone: bool) -> None:
     """Collections are rare in a server, and while Redis is away each failed call may hold megabytes."""
     async with connect(f"redis://127.0.0.1:{free_port()}", retry_s=0.05) as away:
         made = Enqueuer(away, is_alone=lambda: is_alone)
@@ -264,7 +264,9 @@ async def test_while_redis_is_away_nobody_waits_for_one_call_after_the_other(
     assert (await enqueuer.enqueue(new_job("echo"))).is_new
 
 
-async def test_too_many_queues_is_told_to_all_of_the_queue(enqueuer: Enqueuer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_too_many_queues_is_reported_to_all_of_the_queue(
+    enqueuer: Enqueuer, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("leaseforge.model.limits.MAX_QUEUES", 1)
     await enqueuer.enqueue(new_job("echo"))
 
@@ -302,7 +304,7 @@ async def test_more_bytes_than_may_wait_are_refused(
     assert (await enqueuer.enqueue(new_job("echo", b"x" * 1000))).is_new
 
 
-async def test_who_leaves_while_waiting_is_not_stored_and_harms_nobody(
+async def test_a_cancelled_waiting_caller_stores_nothing_and_affects_no_other(
     enqueuer: Enqueuer, watched: WatchedStore, store: Store
 ) -> None:
     watched.gate.clear()
@@ -384,7 +386,7 @@ async def test_a_cancelled_server_lets_nobody_wait_for_ever(watched: WatchedStor
     assert {type(one) for one in results} == {StoreUnavailable}
 
 
-async def test_who_waits_behind_one_alone_is_told_when_the_server_is_cancelled(watched: WatchedStore) -> None:
+async def test_a_caller_behind_a_single_call_is_released_when_the_server_is_cancelled(watched: WatchedStore) -> None:
     stopping = Enqueuer(watched, is_alone=lambda: True)
     watched.gate.clear()
     server = asyncio.create_task(_until_cancelled(stopping))

@@ -108,7 +108,7 @@ async def test_a_change_is_seen_at_once_when_nudged(store: Store) -> None:
         assert second.snapshot.queues[0].paused
 
 
-async def test_a_reading_under_way_when_somebody_acts_does_not_undo_it_on_their_pages(store: Store) -> None:
+async def test_a_reading_under_way_when_a_user_acts_does_not_undo_it_on_their_pages(store: Store) -> None:
     """Their own pages wait for one that was begun afterwards; nobody else's do."""
     reading, go_on = asyncio.Event(), asyncio.Event()
 
@@ -135,7 +135,7 @@ async def test_a_reading_under_way_when_somebody_acts_does_not_undo_it_on_their_
         assert (await first_of_own).data == "paused"
 
 
-async def test_trouble_of_redis_is_told_and_over_when_it_is(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_redis_error_is_reported_until_redis_recovers(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     async def unavailable(_store: Store) -> Snapshot:
         raise StoreUnavailable("Redis is away")
 
@@ -156,7 +156,7 @@ async def test_trouble_of_redis_is_told_and_over_when_it_is(store: Store, monkey
         await eventually(recovered)
 
 
-async def test_what_is_gone_is_told_and_others_go_on(store: Store) -> None:
+async def test_a_removed_item_is_reported_and_others_continue(store: Store) -> None:
     lost, fine = Counted(), Counted()
     lost.fails_with = JobNotFound("x")
     async with polling(store) as (live, _):

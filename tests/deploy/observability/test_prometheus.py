@@ -143,7 +143,7 @@ def shown(page: str, absent: set[str]) -> dict[str, tuple[str, frozenset[str]]]:
 
 
 @pytest.mark.parametrize("part", ["server", "worker", "parent"])
-def test_the_document_lists_what_each_process_tells(installation: Installation, part: str) -> None:
+def test_the_document_lists_what_each_process_reports(installation: Installation, part: str) -> None:
     pages = installation.pages()
     # Not every worker has run a task: one may have claimed only the jobs without a handler.
     worker = next(url for url in installation.workers if "leaseforge_task_duration_seconds_count" in pages[url])
@@ -163,7 +163,7 @@ def test_the_document_lists_what_each_process_tells(installation: Installation, 
     assert shown(pages[url], absent) == expected
 
 
-def test_what_a_part_logs_is_json_and_holds_no_secret(installation: Installation) -> None:
+def test_the_log_of_a_service_is_json_and_holds_no_secret(installation: Installation) -> None:
     for process in installation.processes:
         lines = process.output().splitlines()
         assert lines

@@ -184,7 +184,7 @@ def test_search_fields_and_idempotency_keys_see_the_whole_model() -> None:
     assert idempotency_fields(job) == idempotency_fields(named_job("update", Change(name="Ada"), idempotency_key="k"))
 
 
-def test_the_sender_is_told_about_an_excluded_field() -> None:
+def test_an_excluded_field_warns_the_sender() -> None:
     with pytest.warns(UserWarning, match=r"Event\.weight has exclude=True"):
         echo_task(Event).job(Event(weight=9))
 

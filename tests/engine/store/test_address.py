@@ -108,7 +108,7 @@ def test_every_other_one_is_refused_with_what_would_be_right(url: str, told: str
         "unix://:secret-word@",
     ],
 )
-def test_no_text_of_ours_holds_the_password(url: str) -> None:
+def test_no_message_contains_the_password(url: str) -> None:
     try:
         address = parse_redis_url(url)
         told = f"{address} {address!r}"

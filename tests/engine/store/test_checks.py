@@ -157,7 +157,7 @@ async def test_a_server_that_is_away_is_not_unsuitable(kind: str) -> None:
     await door.aclose()
 
 
-async def test_a_wrong_password_is_told_as_such_and_not_tried_again(kind: str, own_queue: LiveQueue) -> None:
+async def test_a_wrong_password_is_reported_as_such_and_not_tried_again(kind: str, own_queue: LiveQueue) -> None:
     with configured(own_queue, "requirepass", "right"):
         url = own_queue.url.replace("redis://", "redis://:wrong-word@")
         door = open_store(kind, url, retry_s=3600.0)

@@ -86,7 +86,7 @@ async def test_all_connections_end_with_the_store(live_queue: LiveQueue) -> None
     await eventually(lambda: connections(live_queue) <= before)
 
 
-async def test_a_connection_the_server_has_closed_is_opened_anew_without_a_failure(live_queue: LiveQueue) -> None:
+async def test_a_connection_the_server_has_closed_is_opened_again_without_a_failure(live_queue: LiveQueue) -> None:
     [job_id] = numbered(live_queue, 1)
     before = connections(live_queue)
     store = connect(live_queue.url, retry_s=0.0)

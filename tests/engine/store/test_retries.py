@@ -173,7 +173,7 @@ async def test_a_server_held_up_by_a_script_is_waited_for(kind: str, own_queue: 
     await door.aclose()
 
 
-async def test_a_defect_is_told_and_not_tried_again(kind: str, live_queue: LiveQueue) -> None:
+async def test_a_defect_is_reported_and_not_tried_again(kind: str, live_queue: LiveQueue) -> None:
     live_queue.raw.set(live_queue.key("meta"), b"foreign")
     door = open_store(kind, live_queue.url, retry_s=3600.0)
 
@@ -184,7 +184,7 @@ async def test_a_defect_is_told_and_not_tried_again(kind: str, live_queue: LiveQ
     await door.aclose()
 
 
-async def test_a_plan_hears_of_a_failure_where_it_happened(door: AnyStore, live_queue: LiveQueue) -> None:
+async def test_a_plan_gets_an_error_at_the_call_that_failed(door: AnyStore, live_queue: LiveQueue) -> None:
     live_queue.raw.set(live_queue.key("meta"), b"foreign")
 
     def plan() -> Plan[ResultCode]:

@@ -23,7 +23,7 @@ async def own(own_server: OwnServer, own_queue: LiveQueue) -> AsyncIterator[Stor
 
 
 @pytest.mark.parametrize("protocol", ["", "?protocol=2", "?protocol=3"])
-async def test_a_server_tells_what_it_is(own_queue: LiveQueue, protocol: str) -> None:
+async def test_a_server_reports_what_it_is(own_queue: LiveQueue, protocol: str) -> None:
     async with connect(own_queue.url + protocol) as store:
         [report] = await store.servers()
 
@@ -60,7 +60,7 @@ async def test_slow_calls_are_named_by_their_script_and_nothing_of_them_is_shown
     assert all(call.took_ms >= 0 for call in report.slow)
 
 
-async def test_what_our_user_may_not_ask_for_is_named_and_the_rest_is_told(own_queue: LiveQueue) -> None:
+async def test_refused_commands_are_named_and_the_rest_is_reported(own_queue: LiveQueue) -> None:
     own_queue.raw.execute_command(
         "ACL", "SETUSER", "small", "on", ">word", "~*", "+@all", "-slowlog", "-config", "-info"
     )

@@ -76,7 +76,7 @@ async def test_a_cancelled_wait_leaves_the_store_usable(waiter: Store, live_queu
     assert await waiter.wait([live_queue.name], timeout_s=30.0) == live_queue.name
 
 
-async def test_a_lost_connection_is_told_and_the_next_wait_works(waiter: Store, live_queue: LiveQueue) -> None:
+async def test_a_lost_connection_is_reported_and_the_next_wait_works(waiter: Store, live_queue: LiveQueue) -> None:
     waiting = asyncio.create_task(waiter.wait([live_queue.name], timeout_s=30.0))
     await blocked(live_queue)
 
@@ -126,7 +126,7 @@ async def test_a_server_that_says_nothing_any_more_counts_as_away(live_queue: Li
     await store.aclose()
 
 
-async def test_no_server_at_all_is_told_at_once() -> None:
+async def test_no_server_at_all_is_reported_at_once() -> None:
     store = connect(f"redis://127.0.0.1:{free_port()}/0", retry_s=600.0)
 
     with pytest.raises(StoreUnavailable):

@@ -63,7 +63,7 @@ def test_a_follow_up_by_task_goes_to_the_queue_of_the_task() -> None:
     assert [(job.id, job.queue, job.traceparent) for job in sent_by_child] == [(ref.id, "print", TRACE) for ref in refs]
 
 
-def test_the_view_of_a_job_holds_what_its_claim_told() -> None:
+def test_the_view_of_a_job_has_the_values_of_its_claim() -> None:
     options = Options(max_attempts=4)
     ctx, _ = attempt(queue="mail", priority=3, tags=("a",), attempt=5, failures=2, options=options, traceparent=TRACE)
 

@@ -132,7 +132,7 @@ async def test_a_before_that_raises_keeps_the_handler_from_running(kind: str) ->
     assert notes == ["a.before", "b.before", "a.error", "b.before failed"]
 
 
-async def test_an_after_that_raises_fails_the_attempt_and_each_is_told_the_end_once(kind: str) -> None:
+async def test_an_after_that_raises_fails_the_attempt_and_each_middleware_ends_once(kind: str) -> None:
     notes: Notes = []
     made = noting(kind)
     one = task(handler_of(kind, notes))
@@ -225,7 +225,7 @@ async def test_a_hook_that_hides_a_coroutine_fails_the_attempt_of_a_plain_functi
 
 
 @pytest.mark.parametrize("given", [Noting, "text", lambda: None])
-def test_what_is_no_instance_of_middleware_is_refused(given: Any) -> None:
+def test_an_object_that_is_not_an_instance_of_middleware_is_refused(given: Any) -> None:
     with pytest.raises(TaskError, match="middleware takes instances of Middleware"):
         Registry([], app=App(middleware=[given]))
     with pytest.raises(TaskError, match="task 'plain': middleware takes instances"):

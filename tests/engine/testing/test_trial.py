@@ -80,7 +80,7 @@ def test_a_completed_result_has_the_fields_of_the_job() -> None:
     assert trial.raise_if_failed() is trial
 
 
-def test_a_failed_trial_tells_why_and_what_comes_next_and_drops_the_follow_ups() -> None:
+def test_a_failed_trial_reports_why_and_what_comes_next_and_drops_the_follow_ups() -> None:
     trial = run_task(send, {"to": "nobody"}, failures=1)
 
     assert (trial.state, trial.reason, trial.retry_in) == (JobState.RETRYING, None, 7)
@@ -176,7 +176,7 @@ def test_middleware_of_the_worker_and_of_the_task_surrounds_it() -> None:
     assert (trial.state, str(trial.exception)) == (JobState.RETRYING, "not good enough")
 
 
-def test_the_context_tells_what_the_claim_would_tell() -> None:
+def test_the_context_has_the_values_of_a_claim() -> None:
     seen: list[Any] = []
 
     @task
@@ -189,7 +189,7 @@ def test_the_context_tells_what_the_claim_would_tell() -> None:
 
 
 @pytest.mark.parametrize(("raises", "state"), [(False, JobState.COMPLETED), (True, JobState.CANCELLED)])
-def test_a_handler_that_is_told_to_stop_may_finish_or_give_up(raises: bool, state: JobState) -> None:
+def test_a_handler_that_is_asked_to_stop_may_finish_or_give_up(raises: bool, state: JobState) -> None:
     @task
     def told(ctx: Context) -> None:
         if ctx.cancelled and raises:

@@ -143,7 +143,7 @@ async def test_a_payload_and_a_result_of_the_largest_size_pass(shared: Runner) -
         ("unpicklable", "Unpicklable", ""),
     ],
 )
-async def test_what_a_handler_raises_arrives_as_elsewhere(shared: Runner, how: str, kind: str, permanent: str) -> None:
+async def test_a_handlers_exception_arrives_as_elsewhere(shared: Runner, how: str, kind: str, permanent: str) -> None:
     settlement = await shared.settlement("raises", json.dumps(how).encode())
 
     assert (settlement.outcome, settlement.error_kind, settlement.permanent) == (Outcome.FAIL, kind, permanent)
@@ -220,7 +220,7 @@ async def test_memory_that_attempts_leave_behind_ends_their_process(running: Run
 
 
 @pytest.mark.slow
-async def test_processor_time_is_counted_anew_for_each_job(running: Run) -> None:
+async def test_processor_time_is_counted_again_for_each_job(running: Run) -> None:
     runner = running(tasks.eats_cpu)
 
     fine = [await result(runner, "eats_cpu", 0.5) for _ in range(3)]
@@ -233,7 +233,7 @@ async def test_processor_time_is_counted_anew_for_each_job(running: Run) -> None
 
 @pytest.mark.parametrize("reason", [Stop.TIMEOUT, Stop.CANCELLED, Stop.RELEASED, Stop.FENCED])
 @pytest.mark.parametrize("name", ["waits", "looks"])
-async def test_a_handler_that_listens_is_told_to_end_and_keeps_its_process(
+async def test_a_handler_that_checks_for_a_stop_ends_and_keeps_its_process(
     shared: Runner, tmp_path: Path, name: str, reason: Stop
 ) -> None:
     job = shared.start(name, quoted(tmp_path / "began"))
@@ -312,7 +312,7 @@ async def test_a_job_whose_child_is_still_starting_has_not_begun(running: Run, t
 
 @pytest.mark.parametrize("how", ["killed", "died"])
 @pytest.mark.slow
-async def test_what_a_handler_started_goes_with_its_process(running: Run, tmp_path: Path, how: str) -> None:
+async def test_a_handlers_subprocess_ends_with_its_process(running: Run, tmp_path: Path, how: str) -> None:
     runner = running(tasks.has_children)
     job = runner.start("has_children", quoted(tmp_path / "began"))
     pids = await noted(tmp_path / "began")
@@ -334,7 +334,7 @@ async def test_a_fork_that_comes_back_from_the_handler_says_nothing(shared: Runn
     assert await result(shared, "comes_back_twice") == 1
 
 
-async def test_what_a_handler_says_and_asks_for_reaches_the_worker(shared: Runner) -> None:
+async def test_a_handlers_reports_and_requests_reach_the_worker(shared: Runner) -> None:
     job = shared.start("speaks")
     settlement = await shared.end(job)
 
@@ -349,7 +349,7 @@ async def test_what_a_handler_says_and_asks_for_reaches_the_worker(shared: Runne
     assert said.progress == (100, "")
 
 
-async def test_what_was_said_before_a_crash_is_kept(running: Run) -> None:
+async def test_output_from_before_a_crash_is_kept(running: Run) -> None:
     runner = running(tasks.speaks_and_dies)
     job = runner.start("speaks_and_dies")
     settlement = await runner.end(job)
@@ -381,7 +381,7 @@ async def test_middleware_surrounds_a_handler_in_its_process(running: Run) -> No
     assert said.lines == (f"outer {pid}", f"own {pid}")
 
 
-async def test_what_a_handler_prints_goes_to_standard_error(running: Run, capfd: pytest.CaptureFixture[str]) -> None:
+async def test_a_handlers_output_goes_to_standard_error(running: Run, capfd: pytest.CaptureFixture[str]) -> None:
     await running(tasks.prints).settlement("prints")
 
     said = capfd.readouterr()
@@ -432,7 +432,7 @@ async def test_a_child_that_has_nothing_to_do_goes(running: Run, monkeypatch: py
 
 
 @pytest.mark.slow
-async def test_an_idle_child_that_somebody_kills_is_replaced(running: Run) -> None:
+async def test_an_idle_child_that_is_killed_is_replaced(running: Run) -> None:
     runner = running(tasks.who)
     pid = (await result(runner, "who"))["pid"]
 
@@ -510,7 +510,7 @@ async def test_a_system_that_refuses_processes_fails_jobs_in_the_ordinary_way(
 
 
 @pytest.mark.parametrize("how", ["local", "lambda", "main", "middleware"])
-def test_what_a_child_could_not_find_is_refused_at_once(how: str) -> None:
+def test_a_task_that_a_child_could_not_find_is_refused_at_once(how: str) -> None:
     def local(ctx: Any) -> None: ...
 
     def main(ctx: Any) -> None: ...

@@ -47,7 +47,7 @@ def as_task(kind: str, function: Callable[..., Any], **options: Any) -> AnyTask:
     ],
     ids=lambda value: repr(value)[:20],
 )
-async def test_what_a_handler_returns_is_the_result(
+async def test_a_handlers_return_value_is_the_result(
     running: Callable[..., Runner], kind: str, result: Any, body: bytes
 ) -> None:
     settlement = await running(as_task(kind, lambda ctx, payload: result)).settlement("t")
@@ -74,7 +74,9 @@ async def test_a_result_that_cannot_be_stored_makes_the_job_dead(
     assert settlement.permanent == error_kind
 
 
-async def test_a_plain_function_that_returns_a_coroutine_is_told_to_be_async(running: Callable[..., Runner]) -> None:
+async def test_a_plain_function_that_returns_a_coroutine_gets_a_hint_to_be_async(
+    running: Callable[..., Runner],
+) -> None:
     async def forgotten() -> None: ...
 
     settlement = await running(as_task("def", lambda ctx, payload: forgotten())).settlement("t")

@@ -70,7 +70,7 @@ async def test_the_jobs_own_timeout_wins(running: Callable[..., Runner]) -> None
     assert settlement.timed_out
 
 
-async def test_a_handler_that_finishes_although_told_to_stop_has_finished(running: Callable[..., Runner]) -> None:
+async def test_a_handler_that_finishes_although_asked_to_stop_has_finished(running: Callable[..., Runner]) -> None:
     @task(timeout=0.01)
     async def stubborn(ctx: Context) -> str:
         try:

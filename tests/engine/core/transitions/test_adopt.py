@@ -137,7 +137,7 @@ def test_a_whole_exchange_sent_again_settles_and_claims_once(live_queue: LiveQue
     assert live_queue.count("failed") == 2
 
 
-def test_what_runs_is_adopted_from_a_paused_queue_too(live_queue: LiveQueue) -> None:
+def test_a_running_job_is_adopted_from_a_paused_queue_too(live_queue: LiveQueue) -> None:
     job_id = live_queue.add()
     live_queue.claim_one()
     live_queue.run(pause_queue(live_queue.name))

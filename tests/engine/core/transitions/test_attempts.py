@@ -59,7 +59,7 @@ def test_an_ended_attempt_reports_no_progress_and_logs_nothing(live_queue: LiveQ
         assert log(live_queue, job, 1, "afterwards") is ResultCode.FENCED
 
 
-def test_a_handler_that_is_to_stop_hears_it_from_its_progress_and_log(live_queue: LiveQueue) -> None:
+def test_a_handler_gets_a_stop_request_through_its_progress_and_log(live_queue: LiveQueue) -> None:
     live_queue.add()
     job = live_queue.claim_one()
     live_queue.run(cancel_job(job.id, action_id="op"))
@@ -80,7 +80,7 @@ def test_lines_sent_again_are_stored_once(live_queue: LiveQueue) -> None:
     assert logged(live_queue, job.id) == [(1, "one"), (2, "two"), (3, "three ✓")]
 
 
-def test_the_next_attempt_numbers_its_lines_anew(live_queue: LiveQueue) -> None:
+def test_the_next_attempt_restarts_its_line_numbers(live_queue: LiveQueue) -> None:
     live_queue.add()
     first = live_queue.claim_one()
     log(live_queue, first, 1, "first attempt")

@@ -60,7 +60,7 @@ def test_the_same_click_twice_is_already_done(live_queue: LiveQueue) -> None:
 
 
 @pytest.mark.parametrize("outcome", [Outcome.COMPLETE, Outcome.FAIL, Outcome.CANCELLED])
-def test_what_has_ended_cannot_be_cancelled(live_queue: LiveQueue, outcome: Outcome) -> None:
+def test_an_ended_job_cannot_be_cancelled(live_queue: LiveQueue, outcome: Outcome) -> None:
     job_id = live_queue.add()
     live_queue.settle(live_queue.claim_one(), outcome, permanent="told_so")
 

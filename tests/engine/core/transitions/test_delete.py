@@ -131,7 +131,7 @@ def test_a_running_job_is_not_deleted(live_queue: LiveQueue) -> None:
         live_queue.run(delete_job(job_id))
 
 
-def test_what_was_erased_is_gone_for_its_old_worker_too(live_queue: LiveQueue) -> None:
+def test_an_erased_job_is_gone_for_its_old_worker_too(live_queue: LiveQueue) -> None:
     job_id = live_queue.add()
     claimed = live_queue.claim_one()
     live_queue.settle(claimed, Outcome.RELEASE)
@@ -149,7 +149,7 @@ def test_an_unknown_job_cannot_be_deleted(live_queue: LiveQueue) -> None:
         live_queue.run(delete_job(str(uuid.uuid4())))
 
 
-def test_deleting_twice_tells_that_it_is_gone(live_queue: LiveQueue) -> None:
+def test_deleting_twice_reports_that_it_is_gone(live_queue: LiveQueue) -> None:
     job_id = live_queue.add()
     live_queue.run(delete_job(job_id))
 

@@ -76,7 +76,7 @@ def test_a_permanent_failure_is_dead_at_once_with_its_reason(live_queue: LiveQue
     assert live_queue.count("retried") == 0
 
 
-def test_a_timeout_is_a_failure_told_apart_in_the_history(live_queue: LiveQueue) -> None:
+def test_a_timeout_is_a_failure_distinguished_in_the_history(live_queue: LiveQueue) -> None:
     job_id = live_queue.add()
 
     live_queue.settle(live_queue.claim_one(), Outcome.FAIL, error_kind="Timeout", timed_out=True, delay_ms=60_000)

@@ -44,7 +44,7 @@ def test_each_key_starts_one_job_per_interval_and_jobs_without_a_key_have_no_rat
         assert set(claimed_ids(live_queue)) == {a[turn], b[turn]}
 
 
-def test_claim_tells_the_worker_how_long_all_keys_wait(live_queue):
+def test_claim_returns_how_long_all_keys_wait(live_queue):
     set_rate(live_queue)
     first, second = live_queue.add_many(2, key="a")
     [running] = live_queue.claim(5)

@@ -34,7 +34,7 @@ def test_a_cap_bounds_what_runs_over_all_workers(live_queue: LiveQueue) -> None:
     assert third.wait_ms is None
 
 
-def test_what_ends_makes_room_and_wakes_a_worker(live_queue: LiveQueue) -> None:
+def test_a_job_that_ends_makes_room_and_wakes_a_worker(live_queue: LiveQueue) -> None:
     live_queue.add_many(2)
     configure(live_queue, max_running=1)
     claimed = live_queue.claim_one()

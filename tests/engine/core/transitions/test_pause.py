@@ -35,7 +35,7 @@ def test_jobs_enqueued_while_paused_are_claimed_after_the_resume(live_queue: Liv
     assert not live_queue.run(get_queue(live_queue.name)).paused
 
 
-def test_what_runs_goes_on_in_a_paused_queue(live_queue: LiveQueue) -> None:
+def test_a_running_job_goes_on_in_a_paused_queue(live_queue: LiveQueue) -> None:
     job_id = live_queue.add()
     claimed = live_queue.claim_one()
     live_queue.run(pause_queue(live_queue.name))

@@ -38,7 +38,7 @@ def test_an_exchange_promotes_before_it_claims(live_queue: LiveQueue) -> None:
     assert live_queue.claim_one().id == job_id
 
 
-def test_what_is_not_due_stays(live_queue: LiveQueue) -> None:
+def test_a_job_that_is_not_due_stays(live_queue: LiveQueue) -> None:
     later, retry = live_queue.add(delay_ms=60_000), retrying(live_queue)
 
     assert live_queue.sweep().promoted == 0

@@ -81,7 +81,7 @@ def test_a_paused_queue_keeps_it_ready_and_wakes_nobody(live_queue: LiveQueue) -
     assert not live_queue.take_wake_token()
 
 
-def test_unknown_jobs_and_broken_operations_are_told(live_queue: LiveQueue) -> None:
+def test_unknown_jobs_and_broken_operations_are_reported(live_queue: LiveQueue) -> None:
     live_queue.add()
     with pytest.raises(JobNotFound):
         live_queue.run(promote_job(UNKNOWN, action_id="op-1"))

@@ -60,7 +60,7 @@ def test_only_ready_jobs_go(live_queue: LiveQueue) -> None:
     ]
 
 
-def test_what_arrived_later_stays(live_queue: LiveQueue) -> None:
+def test_a_job_that_arrived_later_stays(live_queue: LiveQueue) -> None:
     live_queue.add_many(3)
     later = live_queue.add(delay_ms=60_000)
     info = shown(live_queue)
@@ -73,7 +73,7 @@ def test_what_arrived_later_stays(live_queue: LiveQueue) -> None:
     assert live_queue.ready() == [above, fresh, later, below]
 
 
-def test_what_was_released_or_recovered_since_stays_though_its_sequence_is_old(live_queue: LiveQueue) -> None:
+def test_a_job_that_was_released_or_recovered_since_stays_though_its_sequence_is_old(live_queue: LiveQueue) -> None:
     released, recovered, waiting = live_queue.add_many(3)
     claimed = live_queue.claim(2)
     info = shown(live_queue)

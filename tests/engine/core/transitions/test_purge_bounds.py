@@ -6,7 +6,7 @@ from leaseforge.core.transitions.worker import Outcome
 from tests.support.live_queue import LiveQueue
 
 
-def test_the_sequence_tells_what_came_later_within_the_same_millisecond(live_queue: LiveQueue) -> None:
+def test_the_sequence_identifies_later_jobs_within_one_millisecond(live_queue: LiveQueue) -> None:
     shown = live_queue.add_many(2)
     sequence = live_queue.run(get_queue(live_queue.name)).sequence
     later = live_queue.add_many(2)
@@ -18,7 +18,7 @@ def test_the_sequence_tells_what_came_later_within_the_same_millisecond(live_que
     assert live_queue.ready() == [urgent, *later]
 
 
-def test_the_time_tells_what_came_back_with_its_old_sequence(live_queue: LiveQueue) -> None:
+def test_the_time_identifies_jobs_that_returned_with_their_old_sequence(live_queue: LiveQueue) -> None:
     live_queue.add_many(2)
     claimed = live_queue.claim_one()
     seen = live_queue.run(get_queue(live_queue.name))

@@ -45,7 +45,7 @@ def test_dead_jobs_are_deleted_and_no_others(live_queue: LiveQueue) -> None:
     assert purge(live_queue) == 0
 
 
-def test_what_died_after_the_moment_stays(live_queue: LiveQueue) -> None:
+def test_a_job_that_died_after_the_moment_stays(live_queue: LiveQueue) -> None:
     old, again = kill(live_queue, 2, age_ms=5000)
     moment = live_queue.now_ms() - 1000
     live_queue.run(retry_job(again, action_id="op"))
@@ -90,7 +90,7 @@ def test_a_missing_record_goes_and_a_live_job_among_the_dead_is_left_alone(live_
     assert live_queue.count("dropped") == 1
 
 
-def test_unknown_queues_are_told(live_queue: LiveQueue) -> None:
+def test_unknown_queues_are_reported(live_queue: LiveQueue) -> None:
     with pytest.raises(QueueNotFound):
         purge(live_queue)
     with pytest.raises(BadInput):

@@ -96,7 +96,7 @@ def test_a_job_that_loses_a_lease_too_often_is_poison(live_queue: LiveQueue) -> 
     assert (live_queue.count("recovered"), live_queue.count("dead")) == (3, 1)
 
 
-def test_poison_is_told_by_the_tick(live_queue: LiveQueue) -> None:
+def test_poison_is_reported_by_the_tick(live_queue: LiveQueue) -> None:
     job_id = live_queue.add()
     live_queue.claim_one()
     live_queue.expire(job_id)

@@ -83,7 +83,7 @@ def test_a_second_gap_within_a_lease_does_not_put_recovery_off_again(live_queue:
     assert live_queue.sweep().recovered == 1
 
 
-def test_a_gap_more_than_a_lease_after_the_last_one_counts_anew(live_queue: LiveQueue) -> None:
+def test_a_gap_more_than_a_lease_after_the_last_one_counts_again(live_queue: LiveQueue) -> None:
     expired(live_queue)
     live_queue.raw.hset(live_queue.key("meta"), "recover_from", live_queue.now_ms() - LEASE_MS)
     live_queue.sweep_stopped(ago_ms=LEASE_MS)

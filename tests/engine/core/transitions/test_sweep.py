@@ -15,7 +15,7 @@ def test_a_sweep_of_a_queue_that_is_not_there_finds_nothing(live_queue: LiveQueu
     assert (ticked.next_due_ms, ticked.full) == (None, False)
 
 
-def test_the_next_due_job_is_told_whichever_set_it_waits_in(live_queue: LiveQueue) -> None:
+def test_the_next_due_job_is_reported_whichever_set_it_waits_in(live_queue: LiveQueue) -> None:
     scheduled = live_queue.add(delay_ms=60_000)
     assert 30_000 < (live_queue.sweep().next_due_ms or 0) <= 60_000
 

@@ -67,7 +67,7 @@ def test_a_job_that_cannot_be_read_says_why_it_is_dead(live_queue: LiveQueue) ->
     assert live_queue.exchange(1).transitions == (TracedTransition("dead:sequence_missing", job_id, TRACE, 0),)
 
 
-def test_operators_calls_tell_what_they_moved_once(live_queue: LiveQueue, told: list[TracedTransition]) -> None:
+def test_operators_calls_report_what_they_moved_once(live_queue: LiveQueue, told: list[TracedTransition]) -> None:
     dead, done, waits = traced(live_queue), traced(live_queue), traced(live_queue, delay_ms=60_000)
     live_queue.settle(live_queue.claim_one(), Outcome.FAIL, max_attempts=1)
     live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
@@ -83,7 +83,7 @@ def test_operators_calls_tell_what_they_moved_once(live_queue: LiveQueue, told: 
     ]
 
 
-def test_a_bulk_operation_tells_of_each_job(live_queue: LiveQueue, told: list[TracedTransition]) -> None:
+def test_a_bulk_operation_reports_each_job(live_queue: LiveQueue, told: list[TracedTransition]) -> None:
     ids = [traced(live_queue) for _ in range(3)]
     for _ in ids:
         live_queue.settle(live_queue.claim_one(), Outcome.FAIL, max_attempts=1)

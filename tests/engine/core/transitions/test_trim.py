@@ -27,7 +27,7 @@ def ended(live_queue: LiveQueue, count: int, outcome: Outcome = Outcome.COMPLETE
     return ids
 
 
-def test_what_is_older_than_its_age_goes_without_a_trace(live_queue: LiveQueue) -> None:
+def test_a_job_past_its_retention_is_removed_completely(live_queue: LiveQueue) -> None:
     old, young = ended(live_queue, 2)
     live_queue.age("completed", [old], limits.KEEP_ENDED_MS + 1000)
 
@@ -78,7 +78,7 @@ def test_the_bound_holds_over_all_states_together(live_queue: LiveQueue) -> None
     assert live_queue.sweep(trim_limit=3).trimmed == 1
 
 
-def test_what_is_beyond_the_count_goes_oldest_first(live_queue: LiveQueue) -> None:
+def test_jobs_beyond_the_count_are_removed_oldest_first(live_queue: LiveQueue) -> None:
     ids = ended(live_queue, 5)
     for place, job_id in enumerate(ids):
         live_queue.age("completed", [job_id], 120_000 - place)
@@ -100,7 +100,7 @@ def test_only_jobs_of_the_last_ten_seconds_are_kept_beyond_the_count(live_queue:
     assert sorted(live_queue.snapshot().job_ids("completed")) == sorted(ids[1:])
 
 
-def test_what_is_too_old_goes_in_the_same_sweep_as_what_is_too_many(live_queue: LiveQueue) -> None:
+def test_one_sweep_trims_by_age_and_by_count(live_queue: LiveQueue) -> None:
     ids = ended(live_queue, 6)
     live_queue.age("completed", ids[:4], 2 * DAY_MS)
     live_queue.age("completed", ids[4:], 120_000)

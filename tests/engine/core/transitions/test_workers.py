@@ -102,7 +102,7 @@ def test_a_command_outlives_the_time_between_two_reports_of_long_leases(live_que
     assert live_queue.raw.pttl(worker_command_key("w1")) > 3_600_000
 
 
-def test_nobody_can_be_told_who_is_not_there(live_queue: LiveQueue) -> None:
+def test_an_unknown_worker_cannot_get_a_command(live_queue: LiveQueue) -> None:
     assert not live_queue.run(command_worker("nobody", "stop"))
     assert not live_queue.raw.exists(worker_command_key("nobody"))
 

@@ -68,7 +68,7 @@ def test_a_new_queue_uses_the_journal_from_its_first_job_on(journal: LiveQueue) 
         assert second in newer.run(read_changes(newer.name, "")).ids
 
 
-def test_trimming_keeps_the_last_copied_entry_and_tells_producers_what_was_copied(journal: LiveQueue) -> None:
+def test_trimming_keeps_the_last_copied_entry_and_records_it_for_producers(journal: LiveQueue) -> None:
     journal.add()
     last = journal.run(read_journal_call(journal.name)).last
     assert not journal.run(read_journal_call(journal.name)).has_copied(last)

@@ -65,7 +65,7 @@ def test_a_scheduled_job_is_promoted_in_its_trace(installation: Installation, co
     assert chain(spans, one(spans, "schedule.promote"))[-2:] == ["task.enqueue", "schedule.promote"]
 
 
-def test_what_handlers_do_and_enqueue_goes_on_in_the_trace(installation: Installation, collector: Collector) -> None:
+def test_spans_and_jobs_of_handlers_continue_the_trace(installation: Installation, collector: Collector) -> None:
     caller, other = a_caller(), "11111111-2222-4333-8444-555555555555"
     installation.enqueue(caller, "coroutine", {"follow": "elsewhere"})
     installation.enqueue(caller, "threaded", {"other": other})

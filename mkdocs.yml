@@ -131,5 +131,4 @@ nav:
   - Internals:
       - internals/architecture.md
       - internals/redis-layout.md
-      - internals/commands.md
       - Contributing: repository/CONTRIBUTING.md

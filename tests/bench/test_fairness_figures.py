@@ -1,4 +1,4 @@
-"""Measures the fairness table of docs/reference/performance.md. Run it with `pytest -m soak -s`."""
+"""Measures the fairness table of bench/RESULTS.md. Run it with `pytest -m soak -s`."""
 
 import random
 from collections.abc import Iterator

@@ -16,7 +16,7 @@ from tests.support import OwnServer
 from tests.support.live_queue import LiveQueue
 
 DOCS = Path(__file__).parents[2] / "docs"
-PAGE = "".join((DOCS / page).read_text("utf-8") for page in ("reference/performance.md", "internals/commands.md"))
+PAGE = "".join((DOCS / page).read_text("utf-8") for page in ("reference/performance.md", "../bench/RESULTS.md"))
 MOST_BYTES = 700
 
 

@@ -27,6 +27,17 @@ def test_task_rules():
     assert run_task(page["update_user"].job(page["Changes"](name="Ada"))).result == {"name": "Ada"}
 
 
+@pytest.mark.slow
+def test_loop_of_the_task_rules_stops_at_a_safe_point_and_cleans_up(client, capsys):
+    export = run_python("reference/tasks.md")["export"]
+    job = export.using(max_attempts=1).enqueue(1000)
+
+    Worker([export]).run_until_idle()
+
+    assert client.job(job).error.kind == "timeout"
+    assert "cleaned up" in capsys.readouterr().out.splitlines()
+
+
 def test_step_rules(client, capsys):
     page = run_python("reference/steps.md")
     names = ["plan", "ignores_result", "uses_result", "quote", "ship", "hold_seat"]

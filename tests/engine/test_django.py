@@ -13,7 +13,7 @@ from django.test import override_settings
 from django.utils.functional import lazy
 from django.utils.safestring import mark_safe
 
-from leaseforge import BadInput, JobFailed, JobState, Schedule, Task, TaskError, Worker, task
+from leaseforge import BadInput, Client, JobFailed, JobState, Schedule, Task, TaskError, Worker, task
 from leaseforge.client.default import redirect_to
 from leaseforge.django import Backend, task_job, task_options
 from leaseforge.django.adapter import Adapter
@@ -304,3 +304,23 @@ def test_lazy_text_is_stored_as_text() -> None:
         return f"Hello, {name}"
 
     assert run_task(greet.job(lazy(mark_safe, str)("ada"))).result == "Hello, ada"
+
+
+@pytest.mark.parametrize("continues", [False, True])
+@pytest.mark.parametrize("payload", [{"page": 2}, {"args": [2]}, {"kwargs": {"page": 2}}])
+def test_new_arguments_reach_the_task_and_the_search(tasks, redis_url, statuses, payload, continues):
+    result = tasks.crawl.enqueue(1, payload, continues)
+
+    run_jobs(redis_url)
+
+    result.refresh()
+    with Client(redis_url) as client:
+        assert [job.id for job in client.jobs("page:2")] == [result.id]
+    assert (result.return_value, len(result.errors), "FAILED" in statuses) == (2, 0 if continues else 1, False)
+
+
+def test_new_arguments_that_do_not_fit_are_named(tasks):
+    result = run_task(task_job(tasks.crawl, 1, {"pages": 2}, True))
+
+    assert result.reason == "bad_payload"
+    assert "missing a required argument: 'page'" in result.error.message

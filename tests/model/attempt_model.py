@@ -24,6 +24,7 @@ from tests.model.queue_state import LOG, QueueState
 _ENDED_AS = {
     Outcome.FAIL: "failed",
     Outcome.SNOOZE: "snoozed",
+    Outcome.CONTINUE: "cancelled",
     Outcome.CRASH: "crashed",
     Outcome.RELEASE: "released",
     Outcome.CANCELLED: "cancelled",
@@ -263,13 +264,12 @@ class AttemptModel(QueueState):
             self._end(settlement.id, "completed")
             self._count_type("completed", job.type)
             job.result = settlement.result or job.result
-            job.follow_ups += len(settlement.follow_ups)
-            for follow_up in settlement.follow_ups:
-                if follow_up.queue == self.name:
-                    follow_ups.append((settlement.id, follow_up))
-                else:
-                    self._post(settlement.id, follow_up)
+            self._add_follow_ups(job, settlement, follow_ups)
             return "completed"
+        if settlement.outcome is Outcome.CONTINUE and not stop:
+            self._continue(job, settlement)
+            self._add_follow_ups(job, settlement, follow_ups)
+            return "scheduled"
         self._remember(job, settlement)
         if settlement.outcome is Outcome.CRASH:
             job.error_kind, job.error = truncate(settlement.error_kind, 60), truncate(settlement.error_message, 60)
@@ -292,6 +292,26 @@ class AttemptModel(QueueState):
             self._put_back(settlement.id, job)
             self._count("released")
         return job.state
+
+    def _add_follow_ups(self, job: JobPicture, settlement: Settlement, follow_ups: list[tuple[str, NewJob]]) -> None:
+        job.follow_ups += len(settlement.follow_ups)
+        for follow_up in settlement.follow_ups:
+            if follow_up.queue == self.name:
+                follow_ups.append((settlement.id, follow_up))
+            else:
+                self._post(settlement.id, follow_up)
+
+    def _continue(self, job: JobPicture, settlement: Settlement) -> None:
+        self._add_history(job, "continued", job.token, ("", "", ""))
+        job.earlier_failures += job.failures
+        job.state, job.failures, job.recoveries, job.error, job.error_kind = "scheduled", 0, 0, None, None
+        due = self.places[settlement.id] = self.now + settlement.delay_ms
+        if settlement.revision and settlement.revision.payload is not None:
+            job.payload, job.search, job.size = settlement.revision.payload, None, 0
+        if self._holds_unique(settlement.id, job):
+            self._take_unique(settlement.id, job, due)
+        self._count("continued")
+        self._count_type("waited", job.type)
 
     def _charge_crash(self, job_id: str, most: int, pause: int | None, *, stop: bool) -> None:
         """Charges a lost lease or a crash; without a pause the job is back in its old place."""

@@ -6,7 +6,7 @@ from tests.model.pictures import ENDED, JobPicture, QueuePicture, Seen
 from tests.support.audit import problems
 from tests.support.index_audit import index_problems
 
-COUNTED_ENDS = ("completed", "failed", "snoozed", "crashed", "released", "recovered")
+COUNTED_ENDS = ("completed", "failed", "snoozed", "continued", "crashed", "released", "recovered")
 
 
 def broken_rules(seen: Seen, budget: Callable[[str], int], max_recoveries: int, *, clock_went_back: bool) -> list[str]:

@@ -23,7 +23,7 @@ _TIMES = frozenset(
 )
 _WHOLE = frozenset(
     {"priority", "seq", "attempts", "attempts_base", "failures", "recoveries", "replays", "releases", "rev"}
-    | {"unique_ttl", "holds", "size", "follow_ups"}
+    | {"unique_ttl", "holds", "size", "follow_ups", "earlier_failures"}
 )
 _OWN = frozenset({*STATES, "meta", "counts", "types", "errors", "outbox", "wake"})
 
@@ -49,6 +49,7 @@ class JobPicture:
     attempts: int = 0
     attempts_base: int = 0
     failures: int = 0
+    earlier_failures: int = 0
     recoveries: int = 0
     replays: int = 0
     releases: int = 0

@@ -248,7 +248,7 @@ class QueueModel(AttemptModel):
         if job.unique_key is not None and (holder := self._holder(job_id, job.unique_key)):
             return "conflict", holder
         del self.places[job_id]
-        job.failures = job.recoveries = 0
+        job.failures = job.earlier_failures = job.recoveries = 0
         job.error = job.error_kind = job.reason = job.fp = job.progress = job.progress_at = None
         job.finished_at = job.result = None
         job.attempts_base = job.attempts

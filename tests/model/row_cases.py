@@ -20,6 +20,7 @@ from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome, Settlement, progress_call, renew_call
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import InvalidTransition, JobNotFound
+from leaseforge.model.retry_policy import Continue, revision_of
 from leaseforge.model.steps import StepKind, Wait
 from leaseforge.model.validation import new_job
 from tests.model.script_calls import script_call
@@ -37,6 +38,7 @@ _OUTCOMES: Mapping[Event, Outcome] = {
     Event.COMPLETE: Outcome.COMPLETE,
     Event.FAIL: Outcome.FAIL,
     Event.SNOOZE: Outcome.SNOOZE,
+    Event.CONTINUE: Outcome.CONTINUE,
     Event.CRASH: Outcome.CRASH,
     Event.RELEASE: Outcome.RELEASE,
     Event.SUSPEND: Outcome.SUSPEND,
@@ -223,6 +225,8 @@ class RowCase:
             budget = 1 if When.SPENT in self._row.when else 5
             permanent = "told_so" if When.PERMANENT in self._row.when else ""
             details = {"error_kind": "Broken", "max_attempts": budget, "permanent": permanent, "delay_ms": LATER_MS}
+        if outcome is Outcome.CONTINUE:
+            details = {"revision": revision_of(Continue()), "delay_ms": LATER_MS}
         if outcome in (Outcome.CRASH, Outcome.SNOOZE):
             details = {"error_kind": "SIGSEGV", "max_recoveries": MAX_RECOVERIES, "delay_ms": LATER_MS}
         settled = self._line.exchange(0, [Settlement(self.job_id, self._token, outcome, **details)])

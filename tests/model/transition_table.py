@@ -35,6 +35,7 @@ class Event(StrEnum):
     COMPLETE = "complete"
     FAIL = "fail"
     SNOOZE = "snooze"
+    CONTINUE = "continue"
     CRASH = "crash"
     RELEASE = "release"
     SUSPEND = "suspend"
@@ -113,7 +114,16 @@ ENDED = (State.COMPLETED, State.CANCELLED, State.DEAD)
 STORED = (*LIVE, *ENDED)
 WAITING = (State.SCHEDULED, State.READY, State.RETRYING)
 
-SETTLING = (Event.COMPLETE, Event.FAIL, Event.SNOOZE, Event.CRASH, Event.RELEASE, Event.SUSPEND, Event.STOP)
+SETTLING = (
+    Event.COMPLETE,
+    Event.FAIL,
+    Event.SNOOZE,
+    Event.CONTINUE,
+    Event.CRASH,
+    Event.RELEASE,
+    Event.SUSPEND,
+    Event.STOP,
+)
 
 
 def _row(
@@ -181,6 +191,8 @@ def _under_token() -> list[Row]:
         _row(Event.CRASH, running, State.CANCELLED, "cancelled", [held, When.STOP_WANTED], crashed),
         _row(Event.RELEASE, running, ready, "ready", [held, When.NO_STOP], released),
         _row(Event.RELEASE, running, State.CANCELLED, "cancelled", [held, When.STOP_WANTED], done),
+        _row(Event.CONTINUE, running, State.SCHEDULED, "scheduled", [held, When.NO_STOP], done),
+        _row(Event.CONTINUE, running, State.CANCELLED, "cancelled", [held, When.STOP_WANTED], done),
         _row(Event.SUSPEND, running, State.SCHEDULED, "scheduled", [held, When.NO_STOP], done),
         _row(Event.SUSPEND, running, State.CANCELLED, "cancelled", [held, When.STOP_WANTED], done),
         _row(Event.STOP, running, State.CANCELLED, "cancelled", [held], done),

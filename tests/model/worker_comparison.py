@@ -17,6 +17,7 @@ from leaseforge.core.transitions.worker import (
 )
 from leaseforge.model.errors import StoreFull
 from leaseforge.model.jobs import NewJob, ResultCode
+from leaseforge.model.retry_policy import Continue, revision_of
 from leaseforge.store.call import Call
 from tests.model import actions, attempt_model
 from tests.model.actions import NOWHERE, Ending, Whose
@@ -109,7 +110,9 @@ class WorkerComparison(ComparisonBase):
             return None
         is_failure, is_success = ending.outcome is Outcome.FAIL, ending.outcome is Outcome.COMPLETE
         goes_wrong = is_failure or ending.outcome in (Outcome.CRASH, Outcome.SNOOZE)
-        follow_ups = ending.follow_ups if is_success else ()
+        continues = ending.outcome is Outcome.CONTINUE
+        follow_ups = ending.follow_ups if is_success or continues else ()
+        next_part = Continue(payload=ending.pick) if ending.result else Continue()
         return Settlement(
             *held,
             ending.outcome,
@@ -122,6 +125,7 @@ class WorkerComparison(ComparisonBase):
             timed_out=is_failure and ending.timed_out,
             max_recoveries=MAX_RECOVERIES,
             job_type="a",
+            revision=revision_of(next_part) if continues else None,
             follow_ups=tuple(self._request(target, replace(order, at_ms=None)) for target, order in follow_ups),
         )
 

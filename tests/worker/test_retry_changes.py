@@ -144,7 +144,8 @@ def test_retry_can_extend_or_remove_the_expiry(client, redis_url, hours, state):
         ({"priority": "high"}, BadInput),
         ({"max_attempts": -1}, BadInput),
         ({"timeout": 0}, BadInput),
-        ({"expires": 60}, TypeError),
+        ({"expires": 0}, BadInput),
+        ({"expires": "soon"}, TypeError),
     ],
 )
 def test_invalid_change_is_refused_in_the_task(changes, error):

@@ -12,7 +12,7 @@ from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.job_lines import JobLines
 from leaseforge_worker.claiming.loop import ClaimLoop
 from leaseforge_worker.claiming.recorder import JobRecorder
-from leaseforge_worker.jobs import outcomes
+from leaseforge_worker.jobs import attempt_end
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
@@ -186,4 +186,4 @@ class JobRunner:
         """Returns jobs that never started to the front of their queues. This does not count as a failure."""
         self._metrics.given_back += len(jobs)
         for job in jobs:
-            self._settle_unstarted(job, outcomes.released(job))
+            self._settle_unstarted(job, attempt_end.released(job))

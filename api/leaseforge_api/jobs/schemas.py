@@ -40,7 +40,7 @@ class LeaseResponse(Struct, frozen=True):
 
 
 class AttemptResponse(Struct, frozen=True):
-    """An attempt that did not complete: failed, timeout, snoozed, crashed, released, lost or cancelled."""
+    """An attempt that did not complete: failed, timeout, snoozed, continued, crashed, released, lost or cancelled."""
 
     number: int
     outcome: str

@@ -323,3 +323,49 @@ def test_child_with_an_expiry_keeps_its_steps_when_its_parent_is_retried(app, cl
     run_jobs(app)
 
     assert (result.state, charges) == ("SUCCESS", [7])
+
+
+@pytest.mark.parametrize("mode", ["worker", "eager", "apply"])
+def test_each_page_of_continue_has_its_types_headers_limits_and_retries(app, client, mode):
+    seen, hooks, first = [], [], datetime(2030, 1, 1, tzinfo=UTC)
+    app.conf.task_always_eager = mode == "eager"
+
+    @app.task(bind=True, max_retries=1, autoretry_for=(Exception,), on_retry=lambda *_: hooks.append(None))
+    def crawl(self, day):
+        request = self.request
+        seen.append((day.day, request.retries, request.headers, request.timelimit[1]))
+        if not request.retries:
+            raise self.retry(args=[day], countdown=0)
+        if day.day < 3:
+            raise leaseforge.Continue(payload={"day": day + timedelta(days=1)})
+
+    result = (crawl.apply if mode == "apply" else crawl.apply_async)([first], headers={"a": 1}, soft_time_limit=60)
+    run_jobs(app)
+
+    assert seen == [(day, retries, {"a": 1}, 60) for day in (1, 2, 3) for retries in (0, 1)]
+    assert (result.state, len(hooks)) == ("SUCCESS", 5)
+
+
+def test_continue_is_no_exception_to_propagate(app):
+    @app.task
+    def crawl(page):
+        if page < 3:
+            raise leaseforge.Continue(payload={"page": page + 1})
+        return page
+
+    assert crawl.apply([1], throw=True).get() == 3
+
+
+def test_retries_go_on_counting_after_one_with_other_arguments_and_a_step(app, client):
+    seen = []
+
+    @app.task(bind=True, max_retries=3)
+    def charge(self, provider):
+        seen.append(self.request.retries)
+        Steps().run("reserve", list)
+        raise self.retry(args=["second"] if provider == "first" else None, countdown=0)
+
+    charge.delay("first")
+    run_jobs(app)
+
+    assert seen == [0, 1, 2, 3]

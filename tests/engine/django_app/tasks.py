@@ -7,7 +7,7 @@ import django
 from django.core.exceptions import PermissionDenied
 from django.utils.safestring import mark_safe
 
-from leaseforge import AsyncSteps, Retry, Schedule, Steps
+from leaseforge import AsyncSteps, Continue, Retry, Schedule, Steps
 from leaseforge.django import task_job, task_options
 from leaseforge.django.compat import TaskContext
 
@@ -60,6 +60,14 @@ def invite(context: TaskContext, address: str, team: int = 1) -> None:
 def retry(context: TaskContext, times: int, counts: bool) -> None:
     if context.attempt <= times:
         raise Retry(counts=counts)
+
+
+@task_options(search=["page"])
+@task()
+def crawl(page: int, then: dict | None = None, continues: bool = False) -> int:
+    if then:
+        raise (Continue if continues else Retry)(payload=then)
+    return page
 
 
 @task_options(unique=lambda page: page, debounce=60, expires=3600)

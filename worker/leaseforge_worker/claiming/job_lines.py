@@ -5,7 +5,7 @@ import sys
 import textwrap
 from pathlib import Path
 
-from leaseforge.core.transitions.worker import Settlement
+from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.model.jobs import JobState
 from leaseforge.observability import dev_format
 from leaseforge.observability.logging import level_of, write_line
@@ -42,6 +42,8 @@ class JobLines:
     def print(self, job_type: str, settlement: Settlement, state: JobState, duration_s: float | None = None) -> None:
         """Prints the end of an attempt. The texts of a settlement are already masked."""
         word, color, level = _OUTCOMES[state]
+        if settlement.outcome is Outcome.CONTINUE and state is JobState.SCHEDULED:
+            word = "continued"
         if job_type in dev_format.demo_types or level < self._level:
             return
         task, outcome = _one_line(job_type).ljust(self._task_width), word.ljust(_OUTCOME_WIDTH)

@@ -125,8 +125,10 @@ def _log_end(job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
     log_fields: dict[str, Any] = {**job.log_fields}
     if settlement.error_kind:
         log_fields["error_kind"] = settlement.error_kind
-    if state is JobState.RETRYING:
+    has_continued = state is JobState.SCHEDULED and settlement.outcome is Outcome.CONTINUE
+    if state is JobState.RETRYING or has_continued:
         log_fields["delay_ms"] = settlement.delay_ms
     if state is JobState.SCHEDULED and settlement.wait is not None:
         log_fields |= {"step": settlement.wait.name, "waits_for": str(settlement.wait.kind)}
-    log.debug(_DEBUG_EVENTS[state], attempt=job.claim.attempt, **log_fields)
+    event = log_events.JOB_CONTINUED if has_continued else _DEBUG_EVENTS[state]
+    log.debug(event, attempt=job.claim.attempt, **log_fields)

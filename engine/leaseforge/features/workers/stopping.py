@@ -9,7 +9,7 @@ from leaseforge.model.errors import WorkerNotFound
 from leaseforge.model.jobs import Attempt, Job
 from leaseforge.store.call import Plan
 
-_ENDED_BY_ITSELF = ("failed", "snoozed", "crashed")
+_ENDED_BY_ITSELF = ("failed", "snoozed", "continued", "crashed")
 _ENDED_BY_ITS_WORKER = ("timeout", "cancelled", "released")
 
 

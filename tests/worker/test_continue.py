@@ -1,0 +1,214 @@
+"""`Continue` ends one part of a long job."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+from structlog.testing import capture_logs
+
+from leaseforge import AsyncSteps, Client, Continue, EagerError, Retry, Steps, Worker, current_context, task
+from leaseforge.testing import EagerClient, run_task
+
+
+@pytest.fixture
+def client(redis_url):
+    with Client(redis_url) as client:
+        yield client
+
+
+@pytest.fixture
+def work(redis_url):
+    return lambda *tasks, **options: Worker(tasks, redis_url=redis_url).run_until_idle(**options)
+
+
+@pytest.fixture(params=["worker", "eager"])
+def run(request, client, work):
+    """Runs a job to its end and returns it."""
+
+    def run(job, *other_tasks):
+        if request.param == "eager":
+            return EagerClient().job(EagerClient().enqueue(job))
+        ref = client.enqueue(job)
+        work(job.task, *other_tasks, skip_delays=True)
+        return client.job(ref)
+
+    return run
+
+
+@task(isolate=True)
+def page_with_retry(page: int = 1):
+    current_context().enqueue("row", page, queue="rows")
+    if page == 1:
+        raise Retry(payload={"page": 2}, after=0, counts=False)
+
+
+@pytest.mark.parametrize("queue", ["default", "rows"])
+def test_each_page_has_its_own_attempts_and_stores_its_follow_ups_once(run, queue):
+    stored = []
+
+    @task(queue=queue)
+    def store(row: int):
+        stored.append(row)
+
+    @task(max_attempts=2, retry_delay=0)
+    def crawl(page: int = 1):
+        current_context().enqueue(store.job(page))
+        if not current_context().is_last_attempt:
+            raise ConnectionError
+        if page < 3:
+            raise Continue(payload={"page": page + 1})
+
+    job = run(crawl.job(), store)
+
+    assert (job.state, sorted(stored)) == ("completed", [1, 2, 3])
+    outcomes = [(attempt.outcome, bool(attempt.error)) for attempt in job.history]
+    assert outcomes == [("failed", True), ("continued", False)] * 2 + [("failed", True)]
+
+
+def test_steps_start_again_without_a_new_payload(run):
+    rows = [1, 2, 3]
+
+    @task
+    def drain():
+        if Steps().run("take", rows.pop) > 1:
+            raise Continue
+
+    assert (run(drain.job()).state, rows) == ("completed", [])
+
+
+def test_batch_waits_for_the_members_of_every_page(client, work):
+    @task
+    def crawl(page: int):
+        if page:
+            current_context().add_to_batch(crawl.job(0))
+            raise Continue(payload={"page": page - 1})
+
+    @task
+    def report():
+        return current_context().members.completed
+
+    batch = client.batch([crawl.job(3)], then=report.job())
+    work(crawl, report)
+
+    assert client.result(batch) == 4
+
+
+def test_job_between_two_pages_is_scheduled_with_its_unique_key_and_its_reason_in_the_log(client, work):
+    @task(unique="crawl", search=["page"])
+    def crawl(page: int):
+        raise Continue("page 1 is done", payload={"page": 2}, after=3600, priority=7)
+
+    ref = client.enqueue(crawl.job(1))
+    work(crawl)
+
+    [job] = client.jobs("page:2")
+    assert (job.state, job.priority, job.error, job.failures) == ("scheduled", 7, None, 0)
+    assert client.enqueue(crawl.job(1)).id == ref.id
+    assert [line.text for line in client.job_log(ref)] == ["page 1 is done"]
+    [queue] = client.queues()
+    assert not any(queue.totals.get(name) for name in ("failed", "retried", "snoozed"))
+
+
+@pytest.mark.parametrize(("end", "expires"), [(Continue, None), (Continue, 300), (Retry, 300)])
+def test_expiry_is_removed_or_counts_from_the_due_time(client, work, end, expires):
+    @task(expires=600)
+    def crawl():
+        raise end(after=3600, expires=expires)
+
+    ref = client.enqueue(crawl.job())
+    work(crawl)
+
+    job = client.job(ref)
+    assert job.due_at
+    assert job.expires_at == (expires and job.due_at + timedelta(seconds=expires))
+
+
+def test_used_signal_is_forgotten_and_one_for_a_later_page_stays(client, work):
+    seen = []
+
+    @task
+    def crawl(page: int):
+        seen.append((Steps().wait_for(f"page {page}"), Steps().wait_for("go")))
+        if page == 1:
+            raise Continue(payload={"page": 2})
+
+    ref = client.enqueue(crawl.job(1))
+    for name in ("page 1", "page 2", "go"):
+        client.signal(ref, name, name)
+    work(crawl)
+    client.signal(ref, "go", "again")
+    work(crawl)
+
+    assert seen == [("page 1", "go"), ("page 2", "again")]
+
+
+def test_retry_with_another_payload_warns_of_the_follow_ups_that_it_drops(client, redis_url):
+    ref = client.enqueue(page_with_retry.job())
+
+    with capture_logs() as logs:
+        Worker([page_with_retry], redis_url=redis_url, queues="default").run_until_idle()
+
+    [line] = client.job_log(ref)
+    assert "raise Continue" in line.text
+    assert [entry["jobs"] for entry in logs if entry["event"] == "follow_ups_dropped"] == [1]
+    assert client.job(ref).follow_ups == 1
+
+
+@pytest.mark.parametrize(
+    ("other", "state"), [(Continue(), "scheduled"), (OSError(), "retrying"), (Retry(), "retrying")]
+)
+@pytest.mark.parametrize("in_steps", [False, True])
+def test_continue_beside_another_exception_is_ignored(other, state, in_steps):
+    async def end(error):
+        await asyncio.sleep(0)
+        raise error
+
+    @task
+    async def crawl(page: int):
+        errors = [Continue(payload={"page": 2}), other]
+        if in_steps:
+            await asyncio.gather(*(AsyncSteps().run(str(n), end, error) for n, error in enumerate(errors)))
+        raise ExceptionGroup("both", errors)
+
+    result = run_task(crawl.job(1))
+
+    assert (result.state, result.next_payload) == (state, b'{"page":2}' if state == "scheduled" else None)
+
+
+def test_page_whose_step_was_left_out_is_not_finished():
+    @task(timeout=0.01)
+    async def crawl(page: int):
+        try:
+            await asyncio.Event().wait()
+        except asyncio.CancelledError:
+            await asyncio.gather(AsyncSteps().run("write", list), return_exceptions=True)
+        raise Continue(payload={"page": 2})
+
+    result = run_task(crawl.job(1))
+
+    assert (result.error.kind, result.next_payload) == ("timeout", None)
+
+
+def test_payload_that_the_task_cannot_take_stores_nothing(run):
+    @task
+    def crawl(page: int):
+        current_context().enqueue("row")
+        raise Continue(payload={"pages": 2})
+
+    job = run(crawl.job(1))
+
+    assert (job.reason, job.payload, job.follow_ups) == ("bad_payload", b'{"page":1}', 0)
+
+
+def test_payload_in_place_of_the_reason_is_refused():
+    with pytest.raises(TypeError, match=r"Continue\(payload="):
+        Continue({"page": 2})
+
+
+def test_eager_mode_refuses_a_job_that_never_ends():
+    @task
+    def crawl():
+        raise Continue
+
+    with pytest.raises(EagerError, match="100 attempts"):
+        EagerClient().enqueue(crawl.job())

@@ -247,6 +247,7 @@ def reference_problems(client: Any, queue: str, seen: Snapshot) -> list[str]:
     found = _References(client, f"lf:{{{queue}}}:")
     return [
         *_key_problems(client, queue, seen),
+        *_line_problems(client, queue, seen),
         *_unique_problems(found, seen),
         *_group_problems(found, seen),
         *_statistics_problems(found, seen),
@@ -286,7 +287,9 @@ class _References:
 
 def _key_problems(client: Any, queue: str, seen: Snapshot) -> Iterator[str]:
     """Only running jobs and started runs of a schedule have slots, and exactly the held jobs are listed and counted."""
-    expected: dict[str, set[str]] = {name: set() for name in seen.others if name.startswith(("slots:", "held:"))}
+    expected: dict[str, set[str]] = {
+        name: set() for name in seen.others if name.startswith(("slots:", "held:")) and "\n" not in name
+    }
     for job_id, record in seen.undeleted.items():
         if record.get("waits") == "key":
             expected.setdefault(f"held:{record['key']}", set()).add(record["seq"].zfill(SEQUENCE_DIGITS) + job_id)
@@ -304,6 +307,22 @@ def _key_problems(client: Any, queue: str, seen: Snapshot) -> Iterator[str]:
     held = sum(len(members) for name, members in expected.items() if name.startswith("held:"))
     if held != _number(seen.meta.get("held")):
         yield f"{held} jobs are held, {seen.meta.get('held')} are counted"
+
+
+def _line_problems(client: Any, queue: str, seen: Snapshot) -> Iterator[str]:
+    """A line has the unfinished ordered jobs of its key, but may lack expired ones. A blocked line has held jobs."""
+    lines: dict[str, set[str]] = {name: set() for name in seen.others if name.endswith("\norder")}
+    for job_id, record in seen.records.items():
+        if "order" in record and record["state"] not in TERMINAL:
+            lines.setdefault(f"slots:{record['key']}\norder", set()).add(job_id)
+    for name, members in lines.items():
+        found = {member.decode() for member in client.zrange(f"lf:{{{queue}}}:{name}", 0, -1)}
+        if found - members or any("expires_at" not in seen.records[job_id] for job_id in members - found):
+            yield f"{name!r} holds {found}, not {members}"
+    if "slots:\nblocked" in seen.others:
+        for key in client.zrange(f"lf:{{{queue}}}:slots:\nblocked", 0, -1):
+            if f"held:{key.decode()}" not in seen.others:
+                yield f"the line of {key} counts as blocked, but has no held jobs"
 
 
 def _unique_problems(found: _References, seen: Snapshot) -> Iterator[str]:

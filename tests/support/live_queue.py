@@ -229,7 +229,8 @@ class LiveQueue:
     def age_key_rates(self, by_ms: int) -> None:
         """Lets time pass for the rates and timers of all keys."""
         for key in self.raw.keys(self.key("rate:*")):
-            self.raw.set(key, float(self.raw.get(key)) - by_ms, keepttl=True)
+            if not key.endswith(b"\ncost"):
+                self.raw.set(key, float(self.raw.get(key)) - by_ms, keepttl=True)
         for key in self.raw.zrange(self.key("freed_keys"), 0, -1):
             self.raw.zincrby(self.key("freed_keys"), -by_ms - 1, key)
 

@@ -125,7 +125,7 @@ class ArgumentsCodec(Codec):
             return set()
         return set(self._positional) - {p.name for p in own if p.kind in _BY_KEYWORD}
 
-    def key_function(self, key: Callable[..., Any]) -> Callable[[Any], Any]:
+    def key_function(self, key: Callable[..., Any], option: str = "key") -> Callable[[Any], Any]:
         """The parameters of `key` name the arguments that it gets."""
         try:
             parameters = lenient_signature(key).parameters.values()
@@ -134,7 +134,8 @@ class ArgumentsCodec(Codec):
         example = next(iter(self._named), "name")
         if not parameters or any(p.name not in self._named or p.kind not in _BY_KEYWORD for p in parameters):
             raise TypeError(
-                f"has a key function with other parameters than its own: write key=lambda {example}: {example}"
+                f"has a {option} function with other parameters than its own: "
+                f"write {option}=lambda {example}: {example}"
             )
         names, defaults = [p.name for p in parameters], self._defaults
 

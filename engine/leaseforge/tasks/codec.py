@@ -62,8 +62,8 @@ class Codec(ABC):
         """Returns a callable that calls the function for a context and a decoded payload."""
 
     @abstractmethod
-    def key_function(self, key: Callable[..., Any]) -> Callable[[Any], Any]:
-        """Returns the option `key` as a function of the decoded payload. Raises TypeError."""
+    def key_function(self, key: Callable[..., Any], option: str = "key") -> Callable[[Any], Any]:
+        """Returns the option `key`, `unique` or `cost` as a function of the decoded payload. Raises TypeError."""
 
     @abstractmethod
     def default_payload(self) -> object:
@@ -212,7 +212,7 @@ class PayloadCodec(Codec):
         function = self._function
         return function if self.takes_payload else lambda ctx, _payload: function(ctx)
 
-    def key_function(self, key: Callable[..., Any]) -> Callable[[Any], Any]:
+    def key_function(self, key: Callable[..., Any], option: str = "key") -> Callable[[Any], Any]:
         """See Codec."""
         return key
 

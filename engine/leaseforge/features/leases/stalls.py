@@ -1,4 +1,4 @@
-"""Finds work that neither ends nor fails: stuck jobs, blocked schedules and stalled batches."""
+"""Finds work that neither ends nor fails: stuck jobs, blocked schedules and lines, and stalled batches."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -8,6 +8,7 @@ from typing import Any
 from leaseforge.core.queries.jobs import job_call, list_jobs
 from leaseforge.core.queries.queues import QueueInfo, read_each
 from leaseforge.features.leases.running import (
+    STUCK_S,
     RunningJob,
     UsualTime,
     get_usual_times,
@@ -51,6 +52,16 @@ class BlockedSchedule:
 
 
 @dataclass(frozen=True, slots=True)
+class BlockedLines:
+    """The ordered keys of a queue that do not advance, up to 200. `job` has blocked its key longest."""
+
+    job: Job
+    since: datetime
+    keys: int
+    held: int
+
+
+@dataclass(frozen=True, slots=True)
 class StalledBatch:
     """A batch whose counts have not changed `since`. `type` is that of its `then` job, and `member` is due."""
 
@@ -69,6 +80,7 @@ class Stalls:
     jobs: Sequence[StuckJobs] = ()
     schedules: Sequence[BlockedSchedule] = ()
     batches: Sequence[StalledBatch] = ()
+    lines: Sequence[BlockedLines] = ()
 
 
 def find_stalls(queues: Sequence[QueueInfo], now: datetime) -> Plan[Stalls]:
@@ -79,6 +91,7 @@ def find_stalls(queues: Sequence[QueueInfo], now: datetime) -> Plan[Stalls]:
         jobs=(yield from _find_stuck_jobs(queues, running, now)),
         schedules=(yield from _find_blocked_schedules(queues)),
         batches=(yield from _find_stalled_batches(queues, running, now)),
+        lines=(yield from _find_blocked_lines(queues, now)),
     )
 
 
@@ -121,6 +134,30 @@ def blocked_schedules_call(queue: str) -> Call[list[tuple[str, str, int, datetim
 
     args = (("runs", BLOCKED_RUNS), ("limit", MAX_FOUND))
     return script_call("read_blocked_schedules", queue, args, read)
+
+
+def _find_blocked_lines(queues: Sequence[QueueInfo], now: datetime) -> Plan[list[BlockedLines]]:
+    ordered = [queue for queue in queues if queue.has_ordered_jobs and queue.held and not queue.paused]
+    after_s = {queue.name: queue.limits.stuck_after or STUCK_S for queue in ordered}
+    replies = yield from read_each(
+        list(after_s), lambda name: blocked_lines_call(name, now - timedelta(seconds=after_s[name])), lambda *_: []
+    )
+    found = []
+    for queue, rows in zip(after_s, replies, strict=True):
+        if rows:
+            job_id, _, since = rows[0]
+            if job := (yield from job_call(queue, job_id, content=False)):
+                found.append(BlockedLines(job, since, len(rows), sum(held for _, held, _ in rows)))
+    return found
+
+
+def blocked_lines_call(queue: str, blocked_by: datetime) -> Call[list[tuple[str, int, datetime]]]:
+    """Reads the lines that have not advanced since `blocked_by`: first job, number of held jobs, and since when."""
+
+    def read(raw: Sequence[Any]) -> list[tuple[str, int, datetime]]:
+        return [(job.decode(), held, datetime_or_epoch(ms)) for job, held, ms in raw]
+
+    return script_call("read_blocked_lines", queue, (("blocked_by", round(blocked_by.timestamp() * 1000)),), read)
 
 
 def _find_stalled_batches(

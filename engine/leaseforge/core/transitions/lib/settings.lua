@@ -14,12 +14,17 @@ local function read_meta()
   return meta
 end
 
+-- Sets a flag that says that a job of the queue has used a feature: `steps`, `ordered` or `costs`.
+local function note_in_queue(feature)
+  if not read_meta()[feature] then
+    meta[feature] = '1'
+    ignore_damage(redis.pcall('HSET', PREFIX .. 'meta', feature, '1'))
+  end
+end
+
 -- Until a queue has stored a step, no script names the key `job:<id>:steps` of its jobs.
 local function note_steps_in_queue()
-  if not read_meta().steps then
-    meta.steps = '1'
-    ignore_damage(redis.pcall('HSET', PREFIX .. 'meta', 'steps', '1'))
-  end
+  note_in_queue('steps')
 end
 
 -- Returns how many of `want` jobs may be claimed now and whether the queue is paused. For a queue with a rate limit it

@@ -1,0 +1,62 @@
+-- Costs, and the rate of a key.
+--
+-- Rates count units. A job starts when one unit is available, and then pays its whole cost. Later jobs wait out the
+-- debt, so no cost is too high to start.
+-- uses records
+
+-- One wrong cost must not stop a queue or a key for longer.
+local MAX_DEBT_MS = 3600000
+-- A key whose jobs were claimed late may make up this much time, so that slow timers do not lower its rate.
+local CATCH_UP_MS = 100
+
+-- Reads the field `cost`.
+local function cost_of(cost)
+  return math.max(1, int_or_zero(cost))
+end
+
+-- Returns the tokens that are left in a queue's bucket after it has paid `units`.
+local function spend_tokens(bucket, rate, units)
+  return math.max(bucket - units, 1 - rate * MAX_DEBT_MS / 1000)
+end
+
+-- Returns the ms until a queue's bucket has one token.
+local function wait_for_token(bucket, rate)
+  return math.max(0, math.ceil((1 - bucket) * 1000 / rate))
+end
+
+-- Returns the ms from the start of a job to the next start of its key. `interval` is the time for one unit.
+local function gap_after(interval, cost)
+  return cost and math.min(interval * cost_of(cost), MAX_DEBT_MS) or interval
+end
+
+-- Returns the time from which the next job of a key may start, the ms for one unit, and whether a cost is stored.
+-- Nil without a rate.
+local function next_start(meta, key)
+  local rate = meta.key_rate and tonumber(meta.key_rate)
+  if not (rate and rate > 0) then
+    return nil
+  end
+  local name, interval = PREFIX .. 'rate:' .. key, 1000 / rate
+  local last, stored = unpack(redis.call('MGET', name, name .. '\ncost'))
+  local cost, rate_at = string.match(stored or '', '^(%d+) (%d*)$')
+  -- Setting the rate again forgives the debt.
+  local gap = gap_after(interval, rate_at == (meta.key_rate_at or '') and cost)
+  last = tonumber(last)
+  return last and math.max(math.min(last, NOW) + gap, NOW - CATCH_UP_MS) or NOW, interval, stored ~= false
+end
+
+-- Stores the `last` start of a key and its `cost`. `rate` also has `interval` and `had_cost` from `next_start`.
+local function save_start(meta, key, rate)
+  local name, ttl = PREFIX .. 'rate:' .. key, text(gap_after(rate.interval, rate.cost) + 1000)
+  redis.call('SET', name, string.format('%.3f', rate.last), 'PX', ttl)
+  if rate.cost then
+    redis.call('SET', name .. '\ncost', rate.cost .. ' ' .. (meta.key_rate_at or ''), 'PX', ttl)
+  elseif rate.had_cost then
+    redis.call('DEL', name .. '\ncost')
+  end
+end
+
+-- Returns the ms until the rate of a key allows its next start.
+local function wait_for_key_rate(meta, key)
+  return math.max(0, math.ceil((next_start(meta, key) or NOW) - NOW))
+end

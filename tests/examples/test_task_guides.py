@@ -103,7 +103,9 @@ def test_schedules_guide(client):
 def test_fairness_guide(client):
     run_python("guides/fairness.md")
 
-    assert [client.count_jobs(f"key:{key}").total for key in ("acme", "ada")] == [3, 1]
+    assert [client.count_jobs(f"queue:payments key:{key}").total for key in ("acme", "ada")] == [3, 1]
+    assert [job.ordered for job in client.jobs("queue:events")] == [True] * 3
+    assert {job.cost for job in client.jobs("queue:llm")} == {503, 3000}
 
 
 def test_troubleshooting_guide(client, capsys):

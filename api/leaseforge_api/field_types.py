@@ -2,11 +2,12 @@
 
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import msgspec
 
 from leaseforge.model.jobs import JobState
+from leaseforge.model.query import STATE_NAMES
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
 from leaseforge_control.instants import instant as instant
 from leaseforge_control.instants import instant_or_none as instant_or_none
@@ -14,6 +15,10 @@ from leaseforge_control.instants import instant_or_none as instant_or_none
 Instant = Annotated[str, msgspec.Meta(extra_json_schema={"format": "date-time"}, examples=["2026-08-19T15:30:00.000Z"])]
 """A time in UTC with milliseconds."""
 
+if TYPE_CHECKING:
+    StateName = str
+else:
+    StateName = Literal[STATE_NAMES]  # a type checker cannot read the values from a tuple
 JobStatus = Annotated[str, msgspec.Meta(extra_json_schema={"enum": [*(state.value for state in JobState), "gone"]})]
 """The state of a job, or `gone` if it was removed or the caller may not read it."""
 

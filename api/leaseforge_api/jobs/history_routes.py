@@ -7,8 +7,9 @@ from litestar import Router, get
 from litestar.params import QueryParameter
 from msgspec import Struct
 
-from leaseforge.model.jobs import JobState
+from leaseforge.model.query import state_named
 from leaseforge_api.dependencies import PageDep, ReaderDep
+from leaseforge_api.field_types import StateName
 from leaseforge_api.jobs.lists import CreatedBy, Tag, Type
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import QueueFilter
@@ -29,7 +30,7 @@ async def search_history(
     page: PageDep,
     queue: QueueFilter = None,
     in_state: Annotated[
-        JobState | None, QueryParameter(name="state", description="completed, dead or cancelled.")
+        StateName | None, QueryParameter(name="state", description="completed, dead or cancelled.")
     ] = None,
     type: Type = None,
     tag: Tag = None,
@@ -46,7 +47,7 @@ async def search_history(
     found = await reader.search_history(
         queue=queue,
         type=type,
-        state=in_state,
+        state=state_named(in_state) if in_state else None,
         tag=tag,
         created_by=created_by,
         created_from=from_at,

@@ -13,9 +13,9 @@ from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobState
-from leaseforge.model.query import JobQuery, parse_query
+from leaseforge.model.query import JobQuery, parse_query, state_named
 from leaseforge_api.dependencies import StoreDep
-from leaseforge_api.field_types import unix_ms
+from leaseforge_api.field_types import StateName, unix_ms
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageRequest, QueueFilter
 from leaseforge_control.jobs.arguments import MAX_TEXT
@@ -74,7 +74,7 @@ Arguments = Annotated[
     ),
 ]
 States = Annotated[
-    list[JobState] | None,
+    list[StateName] | None,
     QueryParameter(name="state", max_items=len(JobState), description="In one of these states."),
 ]
 Group = Annotated[str | None, QueryParameter(description="Dead ones of this group (`key` in `GET /api/dlq/groups`).")]
@@ -122,7 +122,7 @@ async def read_query(
     finished_until: FinishedUntil = None,
 ) -> JobQuery:
     """The dependency `job_query`: jobs that match `q` and all other parameters."""
-    if group is not None and in_states and set(in_states) != {JobState.DEAD}:
+    if group is not None and in_states and set(map(state_named, in_states)) != {JobState.DEAD}:
         raise BadInput([FieldProblem("group", "has only dead jobs: leave out `state`")])
     return (
         (await store.run(resolve_query(parse_query(q))))

@@ -14,9 +14,11 @@ from leaseforge.features.search.composition import Composition, get_composition
 from leaseforge.features.statistics.history import get_rates
 from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.jobs import JobState
+from leaseforge.model.query import state_named
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
 from leaseforge_api.dependencies import ActionCtx, IdentityDep, PageDep, ReaderDep, StoreDep
+from leaseforge_api.field_types import StateName
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageResponse
 from leaseforge_api.queues.schemas import (
@@ -37,7 +39,7 @@ from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.queues import configure_queue, pause_queue, purge_queue, resume_queue
 from leaseforge_control.live.snapshot import Snapshot
 
-State = Annotated[JobState, QueryParameter(name="state", description="Jobs in this state.")]
+State = Annotated[StateName, QueryParameter(name="state", description="Jobs in this state.")]
 
 
 @get("/", summary="List queues", **permission(Permission.QUEUES_READ))
@@ -58,7 +60,7 @@ async def show(name: FromPath[str], store: StoreDep) -> Queue:
 
 @get("/{name:str}/jobs", summary="List a queue's jobs", **permission(Permission.JOBS_READ))
 async def jobs(
-    name: FromPath[str], store: StoreDep, page: PageDep, identity: IdentityDep, in_state: State = JobState.READY
+    name: FromPath[str], store: StoreDep, page: PageDep, identity: IdentityDep, in_state: State = "ready"
 ) -> PageResponse[JobResponse]:
     """The queue's jobs in one state, without payloads.
 
@@ -66,14 +68,14 @@ async def jobs(
     newest first.
     """
     await store.run(get_queue(name))
-    found = await store.run(list_jobs(name, in_state, offset=page.offset, limit=page.limit))
+    found = await store.run(list_jobs(name, state_named(in_state), offset=page.offset, limit=page.limit))
     return page.response([listed_job_response(identity, job) for job in found.items], found.total)
 
 
 @get("/{name:str}/composition", summary="Show a queue's composition", **permission(Permission.JOBS_READ))
-async def composition(name: FromPath[str], reader: ReaderDep, in_state: State = JobState.READY) -> Composition:
+async def composition(name: FromPath[str], reader: ReaderDep, in_state: State = "ready") -> Composition:
     """The most frequent types of the queue's jobs in one state; tags, keys, creators and priorities from a sample."""
-    return await reader.run(get_composition(name, in_state))
+    return await reader.run(get_composition(name, state_named(in_state)))
 
 
 @get("/{name:str}/held-keys", summary="List a queue's held keys", **permission(Permission.JOBS_READ))

@@ -7,7 +7,7 @@ import click
 
 from leaseforge.features.bulk.model import BulkAction
 from leaseforge.model import limits
-from leaseforge.model.jobs import JobState
+from leaseforge.model.query import STATE_NAMES
 from leaseforge.model.steps import StepKind
 from leaseforge_cli.api_client.bulk import print_result, run_bulk_operation
 from leaseforge_cli.api_client.client import api_client, segment
@@ -59,7 +59,7 @@ def jobs() -> None:
 @click.option("--queue", help="only this queue")
 @click.option(
     "--state",
-    type=click.Choice([state.value for state in JobState]),
+    type=click.Choice(STATE_NAMES),
     multiple=True,
     help="state; repeat for several",
 )

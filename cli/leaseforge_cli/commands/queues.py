@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from leaseforge.model.config import seconds
-from leaseforge.model.jobs import JobState
+from leaseforge.model.query import STATE_NAMES
 from leaseforge.model.queue_limits import LIMIT_BOUNDS
 from leaseforge_cli.api_client.client import ApiClient, api_client, segment
 from leaseforge_cli.api_client.output import (
@@ -90,7 +90,7 @@ def show(name: str, as_json: bool) -> None:
 
 @queues.command()
 @name_argument
-@click.option("--state", type=click.Choice([state.value for state in JobState]), default="ready", help="which jobs")
+@click.option("--state", type=click.Choice(STATE_NAMES), default="ready", help="which jobs")
 @json_option
 def composition(name: str, state: str, as_json: bool) -> None:
     """Show the most frequent types, tags, keys, creators and priorities in a queue."""

@@ -29,6 +29,7 @@ MAX_QUERY_LENGTH = 65_536
 _MAX_BYTES = {"type": limits.MAX_TYPE_BYTES, "tag": limits.MAX_TAG_BYTES, "operation": limits.MAX_OPERATION_BYTES}
 
 _STATE_LABELS = {"failed": "dead", "dlq": "dead", "waiting": "ready", "lease": "running", "leased": "running"}
+STATE_NAMES = (*(state.value for state in JobState), *_STATE_LABELS)
 _DELAYED = ("scheduled", "retrying")
 _WAITS = {kind: {"state": "scheduled", "waits": kind} for kind in ("sleep", "signal", "approval", "children")}
 SUBSTATES = _WAITS | {
@@ -45,6 +46,8 @@ _QUOTED = {
     if opening != '"'
 }
 """Values in other quotes than `"`. They have no escapes, and end at a quote before a space."""
+_JSON_MEMBER = re.compile(rf'"({_NAME})":\s*(?:"((?:[^"\\]|\\.)+)"|([\w.+-]+))(?:,\s*|\s+|\Z)')
+_QUOTED_ASSIGNMENT = re.compile(rf'({_NAME})="((?:[^"\\]|\\.)+)"(?:\s+|\Z)')
 _OPERATORS = {
     "OR": "repeat a name instead, as in state:failed state:retrying",
     "AND": "leave it out: a job must match all names",
@@ -195,6 +198,11 @@ class JobQuery:
         return tuple(state for state in JobState if state in states)
 
 
+def state_named(name: str) -> JobState:
+    """Returns the state for one of `STATE_NAMES`, such as `failed`."""
+    return JobState(_canonical("state", name))
+
+
 def state_fields(value: str) -> dict[str, str]:
     """The fields of the record for a value of `state:`. A kind of wait can name its step: `signal:courier`."""
     kind, _, step = value.partition(":")
@@ -261,6 +269,13 @@ def filter_term(term: Term) -> Term | None:
     return None if _term_problem(corrected) else corrected
 
 
+def split_assignment(term: Term) -> Term | None:
+    """Returns `order:4711` for the word `order=4711`, or None for other terms."""
+    name, _, value = term.value.partition("=")
+    split = Term(name, _canonical(name, unquote(value)), term.sign)
+    return split if term.name == WORD and name and not _term_problem(split) else None
+
+
 def _read_terms(text: str, *, is_stored: bool, convert: Callable[[Term], Term] | None = None) -> Iterator[Term]:
     start = 0
     while start < len(text):
@@ -288,11 +303,21 @@ def _read_term(text: str, start: int) -> tuple[Term, int]:
     if match is None:
         raise BadInput([FieldProblem("q", 'put quotes around a whole value, as in error:"timed out"')])
     sign, name, quoted, plain = match.groups("")
-    return Term(name, plain or re.sub(r'\\(["\\])', r"\1", quoted), sign), match.end()
+    return Term(name, plain or _unescape(quoted), sign), match.end()
+
+
+def _unescape(quoted: str) -> str:
+    return re.sub(r'\\(["\\])', r"\1", quoted)
 
 
 def _read_pasted_term(text: str, start: int) -> tuple[Term, int] | None:
-    """Like `_read_term`, for a term with single or typographic quotes, or with a dash as its minus."""
+    """Like `_read_term`, for a term with single or typographic quotes, a dash as its minus, or the form of JSON."""
+    if member := _JSON_MEMBER.match(text, start):
+        name, value = member[1], member[3] or _unescape(member[2])
+        # In a payload, `"type": "refund"` is an argument and not the type of the job.
+        return Term(WORD, f"{name}:{value}") if name.lower() in RESERVED_NAMES else Term(name, value), member.end()
+    if assignment := _QUOTED_ASSIGNMENT.match(text, start):
+        return Term(WORD, f"{assignment[1]}={_unescape(assignment[2])}"), assignment.end()
     head = _TERM_START.match(text, start)
     if head is None:
         return None
@@ -350,9 +375,9 @@ def _term_problem(term: Term) -> str | None:
     if not term.value or truncate(term.value, max_bytes) != term.value:
         return f"must be text of 1 to {max_bytes} bytes"
     if term.name == "state" and _base_state(term.value) not in tuple(JobState):
-        return f"must be one of {', '.join([*JobState, *_STATE_LABELS, *SUBSTATES])}"
+        return f"must be one of {', '.join([*STATE_NAMES, *SUBSTATES])}"
     if term.name == "was" and term.value not in tuple(JobState):
-        return f"must be one of {', '.join([*JobState, *_STATE_LABELS])}"
+        return f"must be one of {', '.join(STATE_NAMES)}"
     if term.name in RANGE_NAMES and not isinstance(term, OutdatedTerm):
         try:
             parse_range(term.name, term.value, now_ms=0)

@@ -369,3 +369,15 @@ async def test_a_viewer_changes_nothing(client: Client, bearer: Bearer, store: S
 
     assert (await client.get("/api/dlq", headers=viewer)).json()["total"] == 1
     assert (await client.get("/api/delayed", headers=viewer)).json()["total"] == 1
+
+
+@pytest.mark.parametrize("path", ["/api/jobs", "/api/queues/default/jobs"])
+async def test_the_parameter_state_takes_the_names_of_the_search(client, admin, store, path):
+    dead = await kill_job(store)
+
+    async def find(state):
+        return await client.get(path, params={"state": state}, headers=admin)
+
+    assert [job["id"] for job in (await find("failed")).json()["items"]] == [dead]
+    assert (await find("waiting")).json()["items"] == []
+    assert "must be one of" in (await find("broken")).text

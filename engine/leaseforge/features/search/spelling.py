@@ -7,14 +7,14 @@ from math import inf
 from leaseforge.core.queries.queues import list_queue_names, read_each
 from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.search.sets import sizes_call
-from leaseforge.model.query import RESERVED_NAMES, WORD, JobQuery, Term, filter_term, word_tags
+from leaseforge.model.query import RESERVED_NAMES, WORD, JobQuery, Term, filter_term, split_assignment, word_tags
 from leaseforge.model.typed_text import unicode_forms, unquote
 from leaseforge.model.validation import is_job_id
 from leaseforge.store.call import Plan
 
 
 def resolve_query(query: JobQuery) -> Plan[JobQuery]:
-    """Corrects capitals in names and ids, quotes around tags, and the Unicode form of tags.
+    """Corrects capitals in names and ids, quotes around tags, the Unicode form of tags, and `=` after a field.
 
     A term stays as typed if a job has this tag, and a name if a task declares it. A plain query needs no call to Redis.
     """
@@ -38,7 +38,13 @@ def resolve_query(query: JobQuery) -> Plan[JobQuery]:
 def _is_unclear(term: Term) -> bool:
     if term.name in RESERVED_NAMES and term.name != "tag":
         return False
-    return term.name != term.name.lower() or _is_capital_id(term) or len(_values(term)) > 1
+    return term.name != term.name.lower() or _is_capital_id(term) or len(_values(term)) > 1 or bool(_as_field(term))
+
+
+def _as_field(term: Term) -> Term | None:
+    """Reads `order=4711`. A script may delete by a tag such as `queue=mail`, so that never becomes a filter."""
+    split = split_assignment(term)
+    return split if split and split.name.lower() not in RESERVED_NAMES else None
 
 
 def _is_capital_id(term: Term) -> bool:
@@ -56,7 +62,9 @@ def _readings(term: Term, declared: Collection[str]) -> Iterator[Term]:
     names = [term.name]
     if term.name not in declared:
         names += [name for name in (*declared, "tag") if name.lower() == term.name.lower() and name != term.name]
-    return (Term(name, value, term.sign) for name in names for value in _values(term))
+    yield from (Term(name, value, term.sign) for name in names for value in _values(term))
+    if field := _as_field(term):
+        yield from _readings(replace(field, sign=term.sign or "+"), declared)  # required, like every word
 
 
 def _tags(term: Term, declared: Collection[str]) -> tuple[str, ...]:

@@ -15,8 +15,8 @@ COMPOSED, DECOMPOSED = "Zo\u00eb", "Zoe\u0308"
 def test_a_query_finds_and_counts_what_its_writer_means(live_queue):
     live_queue.run(publish_search_fields({"work": ["order", "Key"]}))
     ids = {
-        "ping": live_queue.add("ping", tags=["a b", "vip", "customer:acme"], key="k"),
-        "invoice": live_queue.add("invoice", tags=[COMPOSED, "x"], key=COMPOSED),
+        "ping": live_queue.add("ping", tags=["a b", "vip", "customer:acme", "env:prod"], key="k"),
+        "invoice": live_queue.add("invoice", tags=[COMPOSED, "x", "env=prod"], key=COMPOSED),
         "tagged": live_queue.add(
             tags=["State:CA", "Type:invoice", "'x'", "order:7", f"name:{DECOMPOSED}"], delay_ms=60_000
         ),
@@ -35,7 +35,18 @@ def test_a_query_finds_and_counts_what_its_writer_means(live_queue):
         DECOMPOSED: "invoice",
         f"key:{DECOMPOSED}": "invoice",
         f"name:{COMPOSED}": "tagged",
+        "order=7": "tagged",
+        "Order=7": "tagged",
+        "-order=7": "invoice ping",
+        "customer='acme'": "ping",
+        'customer="acme" vip': "ping",
+        '"order": 7': "tagged",
+        '"customer": "acme", "env":"prod",': "ping",
+        # These are never filters.
+        "queue=line": "",
+        '"type": "ping"': "",
         # These exist as typed.
+        "env=prod": "invoice",
         "State:CA": "tagged",
         "Type:invoice": "tagged",
         "Type:invoice Type:ping": "tagged",

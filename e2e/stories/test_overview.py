@@ -73,7 +73,7 @@ def test_expired_jobs_open_an_incident_that_leads_to_them_and_can_be_marked_as_k
     wait_for_state(site, fresh[-1], JobState.COMPLETED)
     console = visit("/", at=site)
     page, entry = console.page, find_entry(console, "Most echo jobs expire")
-    expect(entry).to_contain_text("890 of 900 did not start in time in codes", timeout=90_000)
+    expect(entry).to_contain_text("890 of 900 did not start or retry in time in codes", timeout=90_000)
 
     entry.get_by_role("link", name="See jobs").click()
     expect(page.locator("#jobs")).to_contain_text("of 890 jobs")

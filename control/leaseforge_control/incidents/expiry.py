@@ -39,7 +39,7 @@ def check_expiry(signals: Signals) -> Iterator[Incident]:
                 yield Incident(
                     "jobs_expired",
                     f"Most {statistics.type} jobs expire",
-                    f"{count:,} of {ended:,} did not start in time in {queue}. Add workers, or allow them more time.",
+                    f"{count:,} of {ended:,} did not start or retry in time in {queue}.",
                     Action("See jobs", path, Permission.JOBS_READ),
                     queue=queue,
                     subject=statistics.type,

@@ -1,4 +1,4 @@
-"""Finds out what a failover of Redis lost, by comparing the new primary with earlier samples of the old one.
+"""Finds out what a failover or a restart of Redis lost, by comparing it with earlier samples.
 
 The samples stay in memory, because a failover would lose them together with the writes.
 """
@@ -12,8 +12,9 @@ from datetime import UTC, datetime
 from leaseforge.core.queries.queues import get_queues, list_queue_names
 from leaseforge.model.errors import LeaseforgeError
 from leaseforge.store.async_store import Store
+from leaseforge.store.retry import CLIENT_ERRORS, to_store_error
 from leaseforge.store.server_report import Promotion, Replication, read_replication
-from leaseforge_control.incidents.model import FailoverLoss
+from leaseforge_control.incidents.model import FailoverLoss, RestartLoss
 
 MIN_INTERVAL_S = 1.0
 MAX_INTERVAL_S = 10.0
@@ -30,6 +31,9 @@ class FailoverWatcher:
         self._offsets: deque[tuple[datetime, Mapping[str, int]]] = deque(maxlen=MAX_SAMPLES)
         self._enqueued: Mapping[str, int | None] = {}
         self._losses: dict[str, FailoverLoss | None] = {}
+        self._run_ids: set[str] = set()
+        self.restart_loss: RestartLoss | None = None
+        """The last restart that lost jobs."""
 
     async def run(self) -> None:
         """Samples until it is cancelled."""
@@ -50,8 +54,7 @@ class FailoverWatcher:
         """Takes one sample. Returns False if Redis does not use replication."""
         async with self._lock:
             at = datetime.now(UTC)
-            if not (primaries := await self._read_primaries()):
-                return False
+            primaries, run_ids = await self._read_primaries(), await self._read_run_ids()
             self._offsets.append((at, {primary.id: primary.offset for primary in primaries}))
             # A cluster can lose the name of a queue and keep its jobs.
             names = {*self._enqueued, *await self._store.run(list_queue_names())}
@@ -64,13 +67,24 @@ class FailoverWatcher:
             }
             if missing:  # the failover may have happened between the two reads
                 primaries = await self._read_primaries()
+                has_failed_over = any(each.promotion and each.promotion.id not in self._losses for each in primaries)
+                if not has_failed_over and await self._read_run_ids() != self._run_ids:
+                    self.restart_loss = RestartLoss(at, tuple(sorted(missing)), is_empty=not any(enqueued.values()))
             self._losses = {
                 promotion.id: self._losses.get(promotion.id) or self._compare(promotion, missing)
                 for primary in primaries
                 if (promotion := primary.promotion)
             }
-            self._enqueued = enqueued
-            return True
+            self._enqueued, self._run_ids = enqueued, run_ids
+            return bool(primaries)
+
+    async def _read_run_ids(self) -> set[str]:
+        """Redis chooses a new id at each start."""
+        try:
+            replies = [await send("INFO", "server") for send in (await self._store.primaries()).values()]
+        except CLIENT_ERRORS as error:
+            raise to_store_error(error) from error
+        return {str(reply.get("run_id")) for reply in replies if isinstance(reply, Mapping)}
 
     async def _read_primaries(self) -> list[Replication]:
         return [state for ask in (await self._store.primaries()).values() if (state := await read_replication(ask))]

@@ -1,9 +1,10 @@
 """An incident, and the data that the rules need besides queues and workers."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import lru_cache
+from typing import Literal
 from urllib.parse import urlencode
 
 from leaseforge.features.journal.lag import JournalLag
@@ -20,6 +21,8 @@ from leaseforge.store.server_report import ServerReport
 from leaseforge_auth.access.permissions import Permission
 
 MANY_FAILURES = 20
+MIN_COMPLETED = 5
+"""The number of completions that show that a type works, or that a worker can run it."""
 MAX_RETRY_GROUPS = 100
 ERROR_WINDOW = timedelta(hours=1)
 
@@ -36,6 +39,11 @@ class Action:
 def incident_key(kind: str, queue: str, subject: str) -> str:
     """Identifies a problem for as long as it lasts, such as `no_worker:mail`."""
     return ":".join(part for part in (kind, queue, subject) if part)
+
+
+def jobs_unit(count: int, state: str) -> str:
+    """The unit of a count, such as `jobs waiting`."""
+    return f"job {state}" if count == 1 else f"jobs {state}"
 
 
 @lru_cache(maxsize=1024)  # the rules run for every page
@@ -88,6 +96,9 @@ class Incident:
 
     `count` is a number of `unit`. `trend` has recent counts, oldest first. `groups` are the keys of the error groups
     whose dead jobs can be retried. `can_run_now` means that most of its jobs wait to retry.
+
+    For a failing type, `should_pause` means that its jobs are using up their attempts, `is_fixed` that the failures
+    have stopped, and `has_successful_retries` that its failed jobs complete without help.
     """
 
     kind: str
@@ -107,6 +118,20 @@ class Incident:
     can_run_now: bool = False
     outage: Outage | None = None
     suspect: Suspect | None = None
+    should_pause: bool = False
+    is_fixed: bool = False
+    has_successful_retries: bool = False
+
+    @property
+    def remedy(self) -> Literal["quiet", "pause", "run_now", "retry", ""]:
+        """The action to offer first. "Run now" uses up attempts, so it needs a sign that they will succeed."""
+        if self.suspect and self.suspect.running_ids:
+            return "quiet"
+        if self.should_pause:
+            return "pause"
+        if self.can_run_now:
+            return "run_now" if self.is_fixed else ""
+        return "retry" if self.retry_query else ""
 
     @property
     def job_type(self) -> str:
@@ -183,6 +208,15 @@ class FailoverLoss:
 
 
 @dataclass(frozen=True, slots=True)
+class RestartLoss:
+    """After a restart of Redis, these `queues` have had fewer jobs than before it."""
+
+    at: datetime
+    queues: tuple[str, ...]
+    is_empty: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Expired:
     """The number of a queue's jobs that expired in the last hour. `types` is empty if they were too few to matter."""
 
@@ -192,12 +226,22 @@ class Expired:
 
 @dataclass(frozen=True, slots=True)
 class FailingType:
-    """A job type in an outage. `retrying` counts all its jobs in this state, `died` those that the outage killed."""
+    """A job type in an outage. `retrying` and `ready` count all its jobs, `died` those that the outage killed."""
 
     attempts: Attempts
     outage: Outage
     retrying: int
     died: int = 0
+    ready: int = 0
+
+    @property
+    def has_stopped(self) -> bool:
+        """True if jobs complete since the last error, and did not between the errors, as in a partial outage."""
+        completions = self.attempts.completions
+        with_errors = [index for index, errors in enumerate(self.attempts.trend) if errors] or [-1]
+        first, last = with_errors[0], with_errors[-1]
+        is_partial = first < last and any(completions[first + 1 : last])
+        return not is_partial and sum(completions[last + 1 :]) >= MIN_COMPLETED
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,7 +252,9 @@ class Signals:
     child_errors: Mapping[ErrorGroup, ErrorGroup] = field(default_factory=dict)
     """Maps errors of child jobs to the errors that they have caused in their parents."""
     failing_types: Mapping[tuple[str, str], FailingType] = field(default_factory=dict)
-    """By queue and type."""
+    """By queue and type, like the next two."""
+    confirmed_suspects: Mapping[tuple[str, str], str] = field(default_factory=dict)
+    successful_retries: Collection[tuple[str, str]] = ()
     crashed_jobs: Sequence[LostJob] = ()
     waiting_types: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     rates: Mapping[str, Rate] = field(default_factory=dict)

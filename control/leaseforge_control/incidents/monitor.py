@@ -24,13 +24,15 @@ from leaseforge.model.jobs import ErrorGroup, JobState
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Pipeline, Plan
 from leaseforge_control.incidents import rules
+from leaseforge_control.incidents.evidence import confirm_suspects, find_successful_retries
 from leaseforge_control.incidents.expiry import count_expired
 from leaseforge_control.incidents.failovers import FailoverWatcher
+from leaseforge_control.incidents.failure_rules import find_spikes
 from leaseforge_control.incidents.families import find_child_errors
 from leaseforge_control.incidents.model import ERROR_WINDOW, Incident, Signals
 from leaseforge_control.incidents.outages import find_failing_types
 from leaseforge_control.incidents.reminders import find_older_since
-from leaseforge_control.incidents.storage_rules import describe_failover
+from leaseforge_control.incidents.storage_rules import RESTART_LOSS, describe_failover, describe_restart
 from leaseforge_control.incidents.store import find_stored
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -101,6 +103,10 @@ class IncidentMonitor:
                 loss = await self._failovers.find_loss(report.promotion_id) if self._failovers else None
                 incident = describe_failover(report, loss, signals, snapshot.now)
             found.append(incident)
+        if self._failovers and self._failovers.restart_loss:
+            found.append(describe_restart(self._failovers.restart_loss, signals))
+        elif RESTART_LOSS in known:
+            found.append(known[RESTART_LOSS])
         return found
 
 
@@ -115,10 +121,14 @@ async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
     ]
     crashed = await store.run(read_each(with_crashes, crashed_call, lambda *_: []))
     error_groups = await store.run(_read_error_groups())
+    failing_types = await store.run(find_failing_types(snapshot, error_groups))
+    with_errors = list(dict.fromkeys([*failing_types, *find_spikes(error_groups, snapshot.now)]))
     return Signals(
         crashed_jobs=[job for jobs in crashed for job in jobs],
         error_groups=error_groups,
-        failing_types=await store.run(find_failing_types(snapshot, error_groups)),
+        failing_types=failing_types,
+        confirmed_suspects=await store.run(confirm_suspects(snapshot)),
+        successful_retries=await store.run(find_successful_retries(snapshot, with_errors, error_groups)),
         child_errors=await store.run(find_child_errors(error_groups)),
         waiting_types=await store.run(_count_waiting_types(waiting)),
         rates=dict(zip(slow, await store.run(get_rates(slow)), strict=True)),

@@ -75,7 +75,7 @@ def find_failing_types(snapshot: Snapshot, groups: Sequence[ErrorGroup]) -> Plan
             # Like any other failure with an old error, its dead jobs open no incident once the type works again.
             is_over = snapshot.now - outage.last_at >= ERROR_WINDOW or attempts.completed > attempts.errors
             if outage.has_unfinished or (died and not is_over):
-                found[key] = FailingType(attempts, outage, counts[JobState.RETRYING], died)
+                found[key] = FailingType(attempts, outage, counts[JobState.RETRYING], died, counts[JobState.READY])
     return dict(sorted(found.items()))
 
 
@@ -153,14 +153,14 @@ def _search_unfinished(queue: str, job_type: str, counts: Counter[JobState], out
 def describe_outage(queue: str, job_type: str, failing: FailingType, deploys: Sequence[Deploy]) -> Incident:
     """The incident of a type whose jobs still have attempts left."""
     attempts, outage, count = failing.attempts, failing.outage, failing.retrying
-    if mostly_fails(attempts):
+    title, cause = f"{job_type} failed and waits to retry", f"Most attempts failed in {queue}."
+    if failing.has_stopped:
+        cause += " The latest ones completed."
+    elif attempts.errors:
         title = f"{job_type} is failing"
         cause = f"{attempts.errors:,} of {attempts.total:,} attempts failed in {queue} in the last 5 minutes."
-    else:
-        title = f"{job_type} failed and waits to retry"
-        cause = f"Most attempts failed in {queue}. " + (
-            "Jobs complete again." if attempts.completed else "None has completed in the last 5 minutes."
-        )
+    elif not attempts.completed:
+        cause += " None has completed in the last 5 minutes."
     # The first release of an installation changed nothing. `since` is rounded down to 10 seconds.
     began_by = outage.since + timedelta(seconds=10)
     for deploy in [each for each in deploys[1:] if each.at <= began_by <= each.at + AFTER_DEPLOY][-1:]:
@@ -181,4 +181,5 @@ def describe_outage(queue: str, job_type: str, failing: FailingType, deploys: Se
         trend=tuple(map(sum, zip(attempts.trend[::2], attempts.trend[1::2], strict=True))) if attempts.errors else (),
         can_run_now=bool(count),
         outage=outage,
+        is_fixed=failing.has_stopped and not mostly_fails(attempts),
     )

@@ -39,7 +39,7 @@ def _stuck_jobs(stuck: StuckJobs) -> Incident:
     elif stuck.usual:
         reason = f"far too long. In {job.queue}, 95% end within {_round_up(stuck.usual.p95_s)}."
     else:
-        reason = f"for over {format_duration(STUCK_S)}. This type has no earlier runs in {job.queue}."
+        reason = f"for over {format_duration(STUCK_S)}. This type has no recent runs in {job.queue}."
     return Incident(
         "job_stuck",
         f"{job.type} is stuck",

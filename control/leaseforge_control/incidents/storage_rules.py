@@ -8,11 +8,12 @@ from functools import partial
 from leaseforge.store.server_check import CLOCK_SKEW_MS, RESTART_GUIDE
 from leaseforge.store.server_report import MEMORY_HIGH, Persistence, ServerReport
 from leaseforge_auth.access.permissions import Permission
-from leaseforge_control.incidents.model import Action, FailoverLoss, Incident, Signals
+from leaseforge_control.incidents.model import Action, FailoverLoss, Incident, RestartLoss, Signals
 
 FAILOVER_WINDOW = timedelta(hours=1)
 JOURNAL_LATE_S = 60
 MAX_NAMED_QUEUES = 5
+RESTART_LOSS = "restart_loss"
 
 SEE_SYSTEM = Action("See system", "/system", Permission.SYSTEM_READ)
 
@@ -29,7 +30,7 @@ def check_storage(signals: Signals) -> Iterator[Incident]:
 
 
 def check_failovers(signals: Signals, now: datetime) -> Iterator[Incident]:
-    """Yields the incidents of recent failovers."""
+    """Yields the incidents of recent failovers, and of a recent restart that lost data."""
     return (incident for incident in signals.failovers if incident.since and now - incident.since < FAILOVER_WINDOW)
 
 
@@ -48,6 +49,20 @@ def describe_failover(report: ServerReport, loss: FailoverLoss | None, signals: 
         is_critical=is_critical,
         subject=report.promotion_id,
         since=now,
+    )
+
+
+def describe_restart(loss: RestartLoss, signals: Signals) -> Incident:
+    """Names the queues that lost jobs. Their counters do not say how many of those were unfinished."""
+    queues = ", ".join(loss.queues[:MAX_NAMED_QUEUES]) + (" and more" if loss.queues[MAX_NAMED_QUEUES:] else "")
+    journal = " The journal restores the jobs that reached Postgres." if signals.journal.is_on else ""
+    return Incident(
+        RESTART_LOSS,
+        "Redis came back empty" if loss.is_empty else "Redis restarted and lost data",
+        f"It lost jobs of {queues}.{journal} Check that Redis has its disk and its append-only file.",
+        SEE_SYSTEM,
+        is_critical=True,
+        since=loss.at,
     )
 
 

@@ -5,12 +5,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from leaseforge.features.workers.model import TypeAttempts, WorkerInfo, WorkerState
-from leaseforge_control.incidents.model import MANY_FAILURES, Incident, Suspect, incident_key
+from leaseforge_control.incidents.model import MANY_FAILURES, MIN_COMPLETED, Incident, Suspect, incident_key
 from leaseforge_control.live.snapshot import Snapshot
 
 MIN_SHARE = 0.9
-MIN_COMPLETED = 5
-"""The number of completions that show that a worker can run a type."""
 
 Reports = Sequence[tuple[WorkerInfo, TypeAttempts]]
 
@@ -35,7 +33,10 @@ def collect_reports(snapshot: Snapshot) -> dict[tuple[str, str], Reports]:
 
 
 def find_suspect(reports: Reports) -> Suspect | None:
-    """Tries the worker with the most failures, then the host with the most."""
+    """Tries the worker with the most failures, then the host with the most.
+
+    Bad data can give the same counts, so `evidence.confirm_suspects` must agree.
+    """
     by_host: defaultdict[str, int] = defaultdict(int)
     for worker, attempts in reports:
         by_host[worker.host] += attempts.failed
@@ -66,13 +67,19 @@ def _check(name: str, worker_ids: tuple[str, ...], reports: Reports) -> Suspect 
     return Suspect(name, worker_ids, failed, all_failed, releases.pop() if is_own_release else "", running_ids)
 
 
+def recall_incident(snapshot: Snapshot, queue: str, job_type: str) -> Incident | None:
+    """Returns the stored incident of a failing type, unless its cause is gone."""
+    record = snapshot.incident_records.get(incident_key("type_failing", queue, job_type))
+    return record.incident if record and not record.cleared_at else None
+
+
 def recall_suspect(snapshot: Snapshot, queue: str, job_type: str, reports: Reports) -> Suspect | None:
     """Returns the suspect of the open incident, which still explains its jobs after it was quieted or stopped.
 
     It is cleared once others fail mostly, or often.
     """
-    record = snapshot.incident_records.get(incident_key("type_failing", queue, job_type))
-    if not record or record.cleared_at or not (suspect := record.incident.suspect):
+    incident = recall_incident(snapshot, queue, job_type)
+    if not incident or not (suspect := incident.suspect):
         return None
     others = [attempts for worker, attempts in reports if worker.id not in suspect.worker_ids]
     failed = sum(attempts.failed for attempts in others)
@@ -91,7 +98,7 @@ def _find_running(worker_ids: Sequence[str], workers: Iterable[WorkerInfo]) -> t
 def name_suspect(incident: Incident, suspect: Suspect) -> Incident:
     """Replaces the title and the cause of the incident of a failing type."""
     share = "All" if suspect.failed == suspect.all_failed else f"{suspect.failed:,} of"
-    cause = f"{share} {suspect.all_failed:,} failures in {incident.queue} came from there. Other workers complete it."
+    cause = f"{share} {suspect.all_failed:,} failures in {incident.queue} came from there. Other workers completed it."
     if suspect.release:
         cause += f" They do not run its release, {suspect.release}."
     if not suspect.running_ids:
@@ -103,4 +110,6 @@ def name_suspect(incident: Incident, suspect: Suspect) -> Incident:
         is_critical=True,
         worker=suspect.worker_ids[0] if len(suspect.worker_ids) == 1 else "",
         suspect=suspect,
+        should_pause=False,
+        is_fixed=not suspect.running_ids,
     )

@@ -151,7 +151,7 @@ async def test_expired_jobs_are_still_counted_after_they_are_marked_as_known(ope
     queue = await operator.text("/console/queues/sms")
     await operator.post(f"/console/incidents/{record.id}/mute", length="known")
 
-    assert "Most echo jobs expire 25 of 25 did not start in time in sms." in overview
+    assert "Most echo jobs expire 25 of 25 did not start or retry in time in sms." in overview
     assert "Needs attention sms 25 jobs expired in the last hour" in queues
     assert "Failure rate \N{EN DASH} last 24 h Expired 25 last hour" in queue
     assert "Expired 25" in queue.partition("Waiting jobs")[2]

@@ -1,5 +1,6 @@
 """What the incident of a failover says about lost writes."""
 
+import asyncio
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -61,7 +62,7 @@ async def test_all_servers_report_the_loss_that_one_has_seen(
         await promoted.run(sync_incidents(seen.incidents, seen.now))
         restarted = await Live(promoted, failovers=FailoverWatcher(promoted)).snapshot()
 
-    (incident,) = (incident for incident in seen.incidents if incident.kind == "failover")
+    (incident,) = (incident for incident in seen.incidents if incident.kind in ("failover", "restart_loss"))
     assert text in incident.cause
     assert incident.is_critical is bool(lost)
     assert incident in restarted.incidents
@@ -86,3 +87,28 @@ def test_the_incident_says_only_what_is_known(loss: FailoverLoss | None, has_jou
     signals = Signals(journal=JournalLag(when_full="refuse" if has_journal else ""))
 
     assert text in describe_failover(HEALTHY, loss, signals, CHECKED).cause
+
+
+@pytest.mark.parametrize(
+    ("saved", "titles"), [(0, ["Redis came back empty"]), (1, ["Redis restarted and lost data"]), (2, [])]
+)
+async def test_a_restart_is_an_incident_if_it_loses_jobs(tmp_path, saved, titles):
+    with running_node(tmp_path, chosen_binary(), {}) as node:
+        async with connect(node.server.url) as store:
+            watcher = FailoverWatcher(store)
+            for number in (1, 2):
+                await store.run(enqueue_jobs([new_job("echo", queue="mail")]))
+                if number == saved:
+                    node.client.save()
+            await watcher.sample()
+
+            await asyncio.to_thread(node.server.stop)
+            await asyncio.to_thread(node.server.start)
+            await watcher.sample()
+
+            seen = await Live(store, failovers=watcher).snapshot()
+            await store.run(sync_incidents(seen.incidents, seen.now))
+            on_another_server = await Live(store, failovers=FailoverWatcher(store)).snapshot()
+
+    for snapshot in (seen, on_another_server):
+        assert [each.title for each in snapshot.incidents if each.kind == "restart_loss"] == titles

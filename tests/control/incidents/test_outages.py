@@ -90,8 +90,10 @@ async def test_incident_lasts_while_its_jobs_wait_and_ends_when_they_complete(st
     recovered = await stored(store)
     await run_retries(store, Outcome.COMPLETE)
 
+    assert [each.incident.remedy for each in (first, silent, recovered)] == ["pause", "", "run_now"]
     assert (silent.id, silent.incident.count, silent.incident.error) == (first.id, 30, first.incident.error)
-    assert (recovered.id, recovered.incident.cause) == (first.id, "Most attempts failed in pay. Jobs complete again.")
+    assert recovered.id == first.id
+    assert recovered.incident.cause == "Most attempts failed in pay. The latest ones completed."
     assert await stored(store) is None
 
 
@@ -219,13 +221,53 @@ async def test_jobs_that_die_at_once_of_an_old_error_open_it_without_history(sto
     assert (await stored(store)).incident.count == 30
 
 
+async def test_jobs_that_die_at_once_call_for_a_pause_while_others_wait(store):
+    await run_jobs(store, 30, **DOWN, max_attempts=1)
+    assert (await stored(store)).incident.remedy == "retry"
+
+    await store.run(enqueue_jobs([new_job("charge", queue="pay")]))
+
+    assert (await stored(store)).incident.remedy == "pause"
+
+
+async def test_a_rise_of_failures_is_a_warning_if_its_jobs_then_complete(store, redis_client):
+    await run_jobs(store, 60, Outcome.COMPLETE)
+    await run_jobs(store, 30, **DOWN)
+    [key] = redis_client.keys(queue_key("pay", "error:*"))
+    redis_client.hincrby(key, "first", -30 * 86_400_000)
+    waiting = (await stored(store)).incident
+
+    await run_retries(store, Outcome.COMPLETE)
+
+    assert (waiting.title, waiting.action.label) == ("charge fails more often than usual", "See jobs")
+    assert (waiting.is_critical, (await stored(store)).incident.is_critical) == (True, False)
+
+
+@pytest.mark.parametrize(("trouble", "is_critical"), [("silence", False), ("death", True), ("outage", True)])
+async def test_a_warning_turns_critical_when_retries_no_longer_succeed(store, redis_client, trouble, is_critical):
+    await run_jobs(store, 60, **DOWN)
+    await run_retries(store, Outcome.COMPLETE)
+    await run_jobs(store, 10, **DOWN)
+    age_errors(redis_client)
+    assert not (await stored(store)).incident.is_critical
+
+    if trouble == "silence":
+        forget_statistics(redis_client)
+    elif trouble == "death":
+        await run_jobs(store, 1, **DOWN, max_attempts=1)
+    else:
+        await run_retries(store, **DOWN)
+
+    assert (await stored(store)).incident.is_critical is is_critical
+
+
 async def test_a_few_dead_jobs_do_not_hide_the_many_that_wait(store):
     await run_jobs(store, 30, **DOWN)
     await run_jobs(store, 1, **DOWN, max_attempts=1)
 
     incident = (await stored(store)).incident
 
-    assert (incident.count, incident.cause.endswith("1 job failed for good.")) == (30, True)
+    assert (incident.count, incident.cause.endswith("1 job is dead.")) == (30, True)
 
 
 async def test_marking_the_error_of_dead_jobs_as_known_still_ends_the_incident(store):

@@ -6,12 +6,13 @@ from typing import Any
 import pytest
 
 from leaseforge.features.journal.lag import JournalLag
+from leaseforge.features.statistics.attempts import Attempts
 from leaseforge.features.statistics.history import Point, Rate
 from leaseforge.features.statistics.releases import Deploy
 from leaseforge.features.workers.leases import LostJob
 from leaseforge.features.workers.model import WorkerState
 from leaseforge_api.system.schemas import finding
-from leaseforge_control.incidents.model import Signals
+from leaseforge_control.incidents.model import FailingType, Outage, Signals
 from leaseforge_control.incidents.rules import find_incidents
 from tests.console.sample import ago, error_group, queue, snapshot, worker
 from tests.support.server_reports import DISK, HEALTHY, MEMORY
@@ -104,7 +105,7 @@ def test_every_failing_type_counts_the_jobs_that_are_still_dead() -> None:
 
     assert (charge.count, charge.groups, charge.error) == (1505, ("large", "small"), "Declined: card of ada")
     assert (charge.is_critical, refund.is_critical) == (True, False)
-    assert finding(charge).detail == "charge_card failed in release 1.4.2. 2 new errors in billing."
+    assert finding(charge).detail == "charge_card failed. 2 new errors in billing."
 
 
 @pytest.mark.parametrize(
@@ -127,6 +128,49 @@ def test_failure_in_a_release_never_starts_before_that_release(first_s: int, run
 
     assert finding(incident).detail.endswith(text)
     assert incident.since == ago(first_s)
+
+
+@pytest.mark.parametrize(
+    ("ages_s", "is_named"),
+    [({}, False), ({"v41": 300}, False), ({"v40": 900, "v41": 300}, True), ({"v40": 900_000, "v41": 300_000}, False)],
+    ids=["not recorded", "the only release", "a new release", "ran well for days"],
+)
+def test_a_release_is_named_only_if_the_error_came_with_it(ages_s, is_named):
+    deploys = [Deploy(ago(seconds), name) for name, seconds in ages_s.items()]
+    signals = Signals(error_groups=[error_group(releases=("v41",), first_at=ago(200))], deploys=deploys)
+
+    [incident] = find_incidents(snapshot(), signals)
+
+    assert ("release" in incident.title) is is_named
+
+
+@pytest.mark.parametrize(("known", "text", "remedy"), [("other", "Deploy", ""), ("charge_card", "task now", "retry")])
+def test_dead_jobs_of_an_unknown_type_can_be_retried_after_the_deploy(known, text, remedy):
+    signals = Signals(error_groups=[error_group(kind="unknown_type")])
+
+    [incident] = find_incidents(snapshot(worker(types=(known,))), signals)
+
+    assert (text in incident.cause, incident.remedy) == (True, remedy)
+
+
+@pytest.mark.parametrize(
+    ("completions", "remedy"),
+    [
+        ((0, 0, 0, 4), "pause"),
+        ((0, 9, 0, 9), "pause"),
+        ((0, 90, 0, 90), ""),
+        ((0, 0, 0, 9), ""),
+        ((0, 0, 0, 90), "run_now"),
+    ],
+    ids=["down", "mostly down", "partly down", "just back", "back"],
+)
+def test_run_now_comes_first_only_after_the_outage(completions, remedy):
+    attempts = Attempts((40, 0, 40, 0), sum(completions), 80 + sum(completions), completions=completions)
+    failing = FailingType(attempts, Outage(ago(40), ago(20), (), "", 0, has_unfinished=True), retrying=40)
+
+    [incident] = find_incidents(snapshot(), Signals(failing_types={("billing", "charge_card"): failing}))
+
+    assert incident.remedy == remedy
 
 
 @pytest.mark.parametrize("job_type", ["", 'a "b" & c:d', "x" * 500, "\x00\n"])

@@ -33,7 +33,7 @@ async def find(store, *, after_s=0):
 @pytest.mark.parametrize(
     ("run_class", "days_ago", "limit_s", "stuck_after_s", "cause"),
     [
-        (None, 0, None, 600, "for over 10 min. This type has no earlier runs in default."),
+        (None, 0, None, 600, "for over 10 min. This type has no recent runs in default."),
         (40, 0, None, 600, "95% end within 2 s."),
         (72, 0, None, 2600, "95% end within 5 min."),
         (72, 6, None, 2600, "95% end within 5 min."),

@@ -9,8 +9,9 @@ from leaseforge_control.incidents.model import IncidentRecord, Signals
 from leaseforge_control.incidents.rules import find_incidents
 from tests.console.sample import NOW, error_group, snapshot, worker
 
-DEAD = Signals(error_groups=[error_group(size=60)])
-BLAMES_RELEASE = "charge_card failed in release 1.4.2"
+TYPE = ("billing", "charge_card")
+DEAD = Signals(error_groups=[error_group(size=60)], confirmed_suspects={TYPE: "a:1"})
+ORDINARY = "charge_card failed"
 
 
 def counting(name, completed=0, failed=0, *, streak=0, queue="billing", **fields):
@@ -45,13 +46,15 @@ BAD, GOOD = counting("a:1", failed=60), counting("b:1", completed=60)
     ],
 )
 def test_a_worker_is_named_only_if_it_fails_what_others_complete(workers, suspect):
-    [incident] = [each for each in find_incidents(snapshot(*workers), DEAD) if each.kind == "type_failing"]
+    signals = replace(DEAD, confirmed_suspects={TYPE: suspect or "a:1"})
 
-    assert incident.title == (f"charge_card fails on {suspect}" if suspect else BLAMES_RELEASE)
+    [incident] = [each for each in find_incidents(snapshot(*workers), signals) if each.kind == "type_failing"]
+
+    assert incident.title == (f"charge_card fails on {suspect}" if suspect else ORDINARY)
 
 
 def test_a_bad_worker_opens_an_incident_although_its_jobs_complete_elsewhere():
-    signals, busy = Signals(error_groups=[error_group(size=0)]), counting("b:1", 6000)
+    signals, busy = replace(DEAD, error_groups=[error_group(size=0)]), counting("b:1", 6000)
 
     [incident] = find_incidents(snapshot(BAD, busy), signals)
 
@@ -74,7 +77,7 @@ def test_a_release_that_only_the_suspect_runs_is_mentioned():
         ([counting("a:1", state=WorkerState.QUIET), GOOD], "charge_card fails on a:1", ()),
         ([counting("a:1"), GOOD], "charge_card fails on a:1", ("a:1",)),
         ([counting("a:1", 9, streak=9), GOOD], "charge_card fails on a:1", ()),
-        ([counting("b:1", failed=5)], BLAMES_RELEASE, None),
+        ([counting("b:1", failed=5)], ORDINARY, None),
     ],
     ids=["stopped", "quiet", "idle", "mended", "others fail now"],
 )

@@ -20,7 +20,7 @@ class Attempts:
     """The recent attempts of one job type. `trend` has the errors of every 10 seconds, oldest first.
 
     Errors are the failures that had an exception or a timeout. `total` also counts polls, snoozes and waits at steps.
-    Workers of earlier releases count no errors. `dead` counts the jobs that died.
+    Workers of earlier releases count no errors. `dead` counts the jobs that died. `completions` is like `trend`.
     """
 
     trend: tuple[int, ...] = ()
@@ -28,6 +28,7 @@ class Attempts:
     total: int = 0
     dead: int = 0
     first_error_at: datetime | None = None
+    completions: tuple[int, ...] = ()
 
     @property
     def errors(self) -> int:
@@ -48,7 +49,7 @@ def attempts_call(queue: str, job_types: Sequence[str]) -> Call[list[Attempts]]:
             )
             times = (datetime.fromtimestamp(start_s + _STEP_S * index, UTC) for index, n in enumerate(errors) if n)
             total = sum(completed + failed + waited)
-            found.append(Attempts(errors, sum(completed), total, sum(dead), next(times, None)))
+            found.append(Attempts(errors, sum(completed), total, sum(dead), next(times, None), completed))
         return found
 
     fields = [f"{field}:{job_type}" for job_type in job_types for field in _FIELDS]

@@ -12,12 +12,10 @@ from functools import lru_cache
 
 import msgspec
 
-from leaseforge.model import redaction
-from leaseforge.model.redaction import is_secret, redacted_text
+from leaseforge.model.redaction import MASK, is_secret, redacted_text
 from leaseforge_console.json_tokens import Token, print_lines, tokens
 from leaseforge_control.masking import is_json
 
-MASK = "••••••"
 MAX_LINES = 400
 MAX_CHARS = 24_000
 MAX_DEPTH = 24
@@ -80,7 +78,7 @@ def _escape(found: re.Match[str]) -> str:
 def mask_text(text: str) -> tuple[str, int]:
     """Masks secrets in plain text. Returns the text and the number of masked values."""
     masked = redacted_text(text)
-    return masked, max(masked.count(redaction.MASK) - text.count(redaction.MASK), int(masked != text))
+    return masked, max(masked.count(MASK) - text.count(MASK), int(masked != text))
 
 
 def _show_text(content: bytes, note: str | None, *, reveal: bool) -> Shown:

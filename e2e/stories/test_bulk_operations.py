@@ -35,7 +35,7 @@ def test_a_group_of_failed_jobs_is_retried_although_the_server_is_killed(
     page.get_by_role("link", name="Retry the other 20…").click()
     console.dialog.get_by_role("button", name="Retry 20 jobs").click()
     expect(console.dialog).to_be_hidden()
-    expect(console.heading()).to_contain_text("Retry 30 failed jobs")
+    expect(console.heading()).to_contain_text("Retry 30 dead jobs")
     expect(console.live).to_have_attribute("data-state", "live")
 
     with console.watch.server_may_be_away():
@@ -83,13 +83,13 @@ def test_selected_jobs_are_deleted_and_a_closed_dialog_changes_nothing(
         box.check()
     expect(bar.get_by_role("status")).to_have_text("5 selected")
     bar.get_by_role("button", name="Retry…").click()
-    expect(console.dialog).to_contain_text("Retry 5 failed jobs?")
+    expect(console.dialog).to_contain_text("Retry 5 dead jobs?")
     console.watch.check()
     console.dialog.get_by_label("the disk is full").uncheck()
     # A busy browser runs timers late. The next dialog must work as soon as it shows.
     page.evaluate("() => { window.setTimeout = () => 0; }")
     console.dialog.get_by_role("button", name="Retry", exact=True).click()
-    expect(console.dialog).to_contain_text("Retry 4 failed jobs?")
+    expect(console.dialog).to_contain_text("Retry 4 dead jobs?")
     with page.expect_response("**/discard"):
         page.keyboard.press("Escape")
 
@@ -99,7 +99,7 @@ def test_selected_jobs_are_deleted_and_a_closed_dialog_changes_nothing(
     boxes.nth(2).click(modifiers=["Shift"])
     boxes.nth(1).uncheck()
     dead_jobs(product, served_queue)
-    expect(page.locator("#states [aria-current]")).to_have_text("Failed 6")
+    expect(page.locator("#states [aria-current]")).to_have_text("Dead 6")
     expect(boxes).to_have_count(5)  # rows do not move while some are selected
     expect(bar.get_by_role("status")).to_have_text("2 selected")
     bar.get_by_role("button", name="Delete…").click()

@@ -14,7 +14,7 @@ def test_the_demo_has_a_failure_a_flood_and_a_job_that_hangs(visit, tmp_path):
         page = console.page
         failing = page.locator(".incident").filter(has_text="shop.charge_card failed")
         stuck = page.locator(".incident").filter(has_text="shop.export_orders is stuck")
-        expect(failing).to_contain_text("24 jobs failed", timeout=60_000)
+        expect(failing).to_contain_text("24 dead jobs", timeout=60_000)
         expect(page.locator("main")).to_contain_text("from customer acme", timeout=60_000)
         expect(stuck).to_be_visible(timeout=60_000)
         expect(page.locator("main")).to_contain_text("1 job waits for approval")

@@ -19,7 +19,7 @@ def test_new_error_appears_live_and_can_be_retried_acknowledged_and_muted(
     dead_jobs(product, served_queue, 20, message="gateway is down")
 
     incident = console.page.locator(".incident").filter(has_text=served_queue)
-    expect(incident).to_contain_text("20 jobs failed", timeout=30_000)
+    expect(incident).to_contain_text("20 dead jobs", timeout=30_000)
     expect(incident).to_contain_text("gateway is down")
     incident.get_by_role("button", name="Retry…").click()
 

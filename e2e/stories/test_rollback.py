@@ -47,6 +47,6 @@ def test_rollback_is_named_in_the_incident_and_marked_on_the_charts(visit, tmp_p
         expect(console.heading()).to_contain_text("Done")
 
         console.go_to("Metrics")
-        expect(page.get_by_role("region", name="Failed", exact=True)).to_contain_text("back to v41")
+        expect(page.get_by_role("region", name="Failures", exact=True)).to_contain_text("back to v41")
         console.watch.check()
         page.goto("about:blank")

@@ -77,6 +77,6 @@ def test_users_log_in_and_out_at_the_provider(company: Product, visit: Callable[
         expect(page).to_have_url(f"{console.url}/console/login")
         page.wait_for_load_state()
 
-    page.get_by_role("link", name="Emergency login with a password").click()
+    page.get_by_role("link", name="Emergency sign-in with a password").click()
     console.log_in(*ADMIN)
     expect(console.heading()).to_have_text("Overview")

@@ -27,7 +27,7 @@ def test_a_failed_job_is_found_and_retried(visit: Callable[..., Console], produc
 
     page.get_by_role("link", name="Search", exact=True).click()
     page.get_by_role("combobox", name="Page, queue").fill(served_queue)
-    page.get_by_role("option", name=f"Failed jobs in {served_queue} Jobs").click()
+    page.get_by_role("option", name=f"Dead jobs in {served_queue} Jobs").click()
     page.get_by_role("link", name="DemoFailure").click()
     page.locator("#jobs a.row").click()
     retry = page.get_by_role("button", name="Retry", exact=True)

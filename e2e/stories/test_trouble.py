@@ -87,14 +87,14 @@ def test_worker_with_a_full_disk_is_named_and_quieted(visit, site):
 
     console.go_to("Workers")
     row = page.locator(row_id)
-    expect(row.locator("[data-label=Failed]")).to_have_text(str(count(site, "invoices", JobState.DEAD)))
+    expect(row.locator("[data-label='Failed attempts']")).to_have_text(str(count(site, "invoices", JobState.DEAD)))
     expect(row).to_contain_text("Fails render_invoice")
     console.watch.check_widths()
     row.get_by_role("checkbox").check()
     expect(page.get_by_role("button", name="Quiet…")).to_be_hidden()
     page.get_by_role("button", name="Resume…").click()
     console.dialog.get_by_role("button", name="Resume", exact=True).click()
-    expect(row).to_contain_text("Running")
+    expect(row).to_contain_text("Active")
     console.watch.check()
 
 

@@ -27,8 +27,8 @@ def test_forty_approvals_take_five_clicks(visit, product, queue):
         console = visit(login=OPERATOR)
         page = console.page
 
-        console.go_to("Waits")
-        page.get_by_role("link", name="refund").click()
+        console.go_to("Workflows")
+        page.get_by_role("link", name="ask finance").click()
         page.get_by_label("Select all on this page").click()
         page.get_by_role("button", name="Approve…").click()
         expect(console.dialog).to_contain_text("Approve 40 requests?")
@@ -57,11 +57,11 @@ def test_workflows_whose_signal_never_comes_are_found_among_sleeping_ones(visit,
     console = visit(login=OPERATOR, at=product)
     page = console.page
 
-    console.go_to("Waits")
-    expect(page.locator("#waits [data-label=Jobs]")).to_have_text(["60", "70"])
+    console.go_to("Workflows")
+    expect(page.locator("#waits .stop.scheduled > b")).to_have_text(["60", "70"])
     expect(page.locator("#waits tbody tr").first).to_contain_text("picked up")
     console.watch.check_widths()
-    page.get_by_role("link", name="ship").click()
+    page.get_by_role("link", name="picked up").click()
     expect(page.locator("#waits")).to_contain_text("order 4711")
     page.get_by_label("Select all on this page").click()
     console.watch.check_widths()
@@ -77,7 +77,7 @@ def test_workflows_whose_signal_never_comes_are_found_among_sleeping_ones(visit,
     plain.get_by_label("Select user 7").check()
     plain.get_by_role("button", name="Skip…").click()
     plain.get_by_role("button", name="Skip", exact=True).click()
-    expect(plain.locator("#waits [data-label=Jobs]")).to_have_text(["69"])
+    expect(plain.locator("#waits .stop.scheduled > b")).to_have_text(["69"])
 
 
 @pytest.mark.slow
@@ -131,8 +131,8 @@ def test_a_signal_that_would_kill_many_jobs_is_refused_and_the_right_one_needs_n
     console = visit(login=OPERATOR, at=product)
     page, value = console.page, console.dialog.get_by_label("Value")
 
-    console.go_to("Waits")
-    page.get_by_role("link", name="offer").click()
+    console.go_to("Workflows")
+    page.get_by_role("link", name="answer").click()
     expect(page.locator("#waits")).to_contain_text("customer 19")
     page.get_by_label("Select all on this page").click()
     page.get_by_role("button", name="Send signal…").click()

@@ -28,7 +28,7 @@ def test_a_worker_is_quieted_and_killed_and_the_next_one_is_stopped(
     page.get_by_role("button", name="Quiet").click()
     expect(console.heading()).to_contain_text("Quiet")
     page.get_by_role("button", name="Resume").click()
-    expect(console.heading()).to_contain_text("Running")
+    expect(console.heading()).to_contain_text("Active")
 
     first.signal(signal.SIGKILL)
     first.wait()

@@ -14,20 +14,17 @@ from tests.console.furnished import furnish
 from tests.support.raw_client import raw_client
 
 N = r"(\d[\d,]*)"
+STATES = ("waiting", "running", "scheduled", "retrying", "dead")
 PLACES = {
     "": {
-        "totals": {
-            name: rf"{name.capitalize()} {N}" for name in ("waiting", "running", "delayed", "failed", "workers")
-        },
+        "totals": {name: rf"{name.capitalize()} {N}" for name in (*STATES, "workers")},
         "incidents": {
             "held": rf"{N} jobs held",
             "expired": rf"{N} expired in an hour",
             "approvals": rf"{N} job waits for",
         },
     },
-    "/jobs": {
-        "": {name: rf"{name.capitalize()} {N}" for name in ("waiting", "running", "scheduled", "retrying", "failed")}
-    },
+    "/jobs": {"": {name: rf"{name.capitalize()} {N}" for name in STATES}},
     "/jobs?q=state:ready+state:held": {"": {"waiting": rf"{N} jobs"}},
     "/jobs?q=state:held": {"": {"held": rf"{N} jobs"}},
     "/jobs?q=state:expired": {"": {"expired": rf"{N} jobs"}},
@@ -38,10 +35,10 @@ PLACES = {
     "/queues/approval": {"": {"approvals": rf"{N} for approval"}},
     "/leases": {"": {"running": rf"{N} running job"}},
     "/delayed": {"": {"delayed": rf"{N} delayed", "held": rf"{N} held"}},
-    "/workers": {"summary": {"workers": rf"{N} running"}},
+    "/workers": {"summary": {"workers": rf"{N} online"}},
 }
 """For each page and live region ("" is all of the page's own text), where each count stands."""
-SIDEBAR = {"running": rf"Leases {N}", "delayed": rf"Delayed {N}", "failed": rf"Dead letters {N}"}
+SIDEBAR = {"running": rf"Leases {N}", "delayed": rf"Delayed {N}", "dead": rf"Dead letters {N}"}
 OTHER_PAGES = (
     "/failed",
     "/waits",
@@ -54,7 +51,6 @@ OTHER_PAGES = (
     "/audit",
     "/users",
 )
-STATES = ("waiting", "running", "scheduled", "retrying", "failed")
 
 
 def read_counts(text, patterns):
@@ -82,9 +78,8 @@ async def test_each_count_is_the_same_on_all_pages(admin, store, redis_url):
                 seen[name][path, region] = count
     for queue in re.findall(r'<tr id="queue-([^"]+)"', (await admin.get("/console/queues")).text):
         regions = live_regions((await admin.get(f"/console/queues/{queue}")).text)
-        table = regions["queue-details"].rpartition("State Jobs")[2]
+        table = regions["queue-summary"] + regions["queue-details"].rpartition("State Jobs")[2]
         counts = dict(read_counts(table, {name: rf"{name.capitalize()} {N}" for name in STATES}))
-        assert counts.items() >= set(read_counts(regions["queue-summary"], {"waiting": rf"Waiting {N}"}))
         for name, count in counts.items():
             sums[name] += count
     for name, count in (sums | {"delayed": sums["scheduled"] + sums["retrying"]}).items():

@@ -69,4 +69,5 @@ def test_rates_show_what_means_something(value: float, text: str) -> None:
 
 def test_worker_has_one_name_and_estimates_have_two_digits() -> None:
     assert [filters.worker_name(name) for name in ("vm-a-18325-6a4bae194e", "mine")] == ["vm-a:18325", "mine"]
-    assert [filters.about(seconds) for seconds in (0, 0.1234, 2, 406)] == ["0 ms", "120 ms", "2 s", "6.8 min"]
+    estimates = {0: "0 ms", 0.1234: "120 ms", 0.999: "1 s", 2: "2 s", 59.9: "1 min", 406: "6 min 50 s", 850: "14 min"}
+    assert {seconds: filters.about(seconds) for seconds in estimates} == estimates

@@ -47,7 +47,7 @@ async def test_workers_are_listed_and_their_absence_explained(operator: Visitor,
 
     await report_worker(store, "w1")
 
-    assert f"here:1 Running 0 / 4 {NOTHING} {NOTHING} default" in words((await operator.get("/console/workers")).text)
+    assert f"here:1 Active 0 / 4 {NOTHING} {NOTHING} default" in words((await operator.get("/console/workers")).text)
 
 
 @pytest.mark.parametrize(

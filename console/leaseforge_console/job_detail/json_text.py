@@ -10,14 +10,15 @@ from dataclasses import dataclass
 import msgspec
 
 from leaseforge.model.json_depth import MAX_JSON_DEPTH, is_too_deep
+from leaseforge.model.redaction import MASK
 from leaseforge_console.json_tokens import print_lines, tokens
-from leaseforge_console.payloads import MASK, is_hidden, visible
+from leaseforge_console.payloads import is_hidden, visible
 
 NEW_MASK = f'"{MASK} new"'
 """Replaces a newly entered secret in the diff."""
 
 _BYTE = re.compile(r"^(?:JSON is malformed: )?(?P<why>.*?) \(byte (?P<byte>\d+)\)$")
-_MARKER = re.compile(rf'"{MASK} (\d{{1,6}})"')
+_MARKER = re.compile(rf'"{re.escape(MASK)} (\d{{1,6}})"')
 _SURROGATES = (r"u[dD][89abAB][0-9a-fA-F]{2}", r"u[dD][c-fC-F][0-9a-fA-F]{2}")
 _ESCAPE = re.compile(
     rf"\\(?:{_SURROGATES[0]}\\{_SURROGATES[1]}|(?P<half>{_SURROGATES[0]}|{_SURROGATES[1]})|.)", re.DOTALL
@@ -25,7 +26,7 @@ _ESCAPE = re.compile(
 _LONE_SURROGATE = "is half of a character, and its other half is missing"
 _EXCERPT_CHARS = 40
 _CLEARER_MESSAGES = {"expected '\"'": "a name in double quotes is expected"}
-_ESCAPED_MASK = "".join(f"\\u{ord(character):04x}" for character in MASK)
+_ESCAPED_MASK = MASK.replace("[", "\\u005b")
 
 
 @dataclass(frozen=True, slots=True)

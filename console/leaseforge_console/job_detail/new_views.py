@@ -8,13 +8,13 @@ from datetime import datetime
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Job, NewJob
+from leaseforge.model.redaction import MASK
 from leaseforge.model.times import parse_duration, parse_local_time
 from leaseforge.model.validation import JSON, is_job_id, new_job
 from leaseforge_console.filters import TIME_ZONE, size
 from leaseforge_console.job_detail.edit_views import MAX_BYTES
 from leaseforge_console.job_detail.json_text import Fault, find_json_error, pretty, restored, without_secrets
 from leaseforge_console.job_detail.payload_form import PayloadForm
-from leaseforge_console.payloads import MASK
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.masking import is_json
 

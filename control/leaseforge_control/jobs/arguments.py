@@ -37,31 +37,42 @@ def add_arguments(jobs: Sequence[Job]) -> Plan[list[Job]]:
     ]
 
 
-def describe_arguments(job: Job) -> str:
-    """Returns the start of the masked arguments, as in `customer 7003 · lang de`. Empty without small JSON."""
+def list_arguments(job: Job) -> tuple[tuple[str, str], ...]:
+    """Returns the first masked arguments as names and values. Empty without small JSON.
+
+    A payload that is no object is one value without a name.
+    """
     if not job.payload or len(job.payload) > MAX_LISTED_BYTES or not is_json(job.content_type):
-        return ""
-    return _describe(job.payload)
+        return ()
+    return _list_arguments(job.payload)
 
 
 # A live page shows the same jobs every two seconds.
 @lru_cache(maxsize=512)
-def _describe(content: bytes) -> str:
+def _list_arguments(content: bytes) -> tuple[tuple[str, str], ...]:
     try:
         arguments = _read_arguments(content)
     except ValueError:
-        return ""
+        return ()
     if not isinstance(arguments, dict):
-        return "" if arguments in (None, []) else _cut(_format_value(arguments))
-    return _cut(" · ".join(f"{name} {_format_value(value)}" for name, value in arguments.items()))
+        arguments = {} if arguments in (None, []) else {"": arguments}
+    pairs, room = [], _SHOWN_CHARACTERS
+    for name, value in arguments.items():
+        if room <= len(name) + 1:
+            pairs.append((f"{name[: max(room, 0)]}…", ""))
+            break
+        text = _cut(_format_value(value), room - len(name) - 1)
+        pairs.append((name, text))
+        room -= len(f"{name} {text} · ")
+    return tuple(pairs)
 
 
 def _format_value(value: Any) -> str:
     return value if isinstance(value, str) and value else msgspec.json.encode(value).decode()
 
 
-def _cut(text: str) -> str:
-    return text if len(text) <= _SHOWN_CHARACTERS else f"{text[: _SHOWN_CHARACTERS - 1]}…"
+def _cut(text: str, limit: int) -> str:
+    return text if len(text) <= limit else f"{text[: limit - 1]}…"
 
 
 def _read_arguments(content: bytes) -> Any:

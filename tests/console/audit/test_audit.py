@@ -187,7 +187,7 @@ RUN = {"action": "delete", "total": 300, "done": 0, "run": 1, "q": "state:dead t
         ),
         (
             {"action": "bulk.run", "target": "5f", "detail": RUN},
-            "started to delete 300 failed jobs of sync in crm",
+            "started to delete 300 dead jobs of sync in crm",
             "/operations/5f",
         ),
         (
@@ -197,7 +197,7 @@ RUN = {"action": "delete", "total": 300, "done": 0, "run": 1, "q": "state:dead t
         ),
         ({"action": "gadget.archive"}, "performed gadget.archive on mail", ""),
         ({"action": "logout.sso", "target": ""}, "signed out at the single sign-on provider", ""),
-        ({"action": "dlq.export", "target": "", "detail": {"queue": "mail"}}, "exported failed jobs", ""),
+        ({"action": "dlq.export", "target": "", "detail": {"queue": "mail"}}, "exported dead jobs", ""),
         (
             {"action": "job.retry", "target": "5f", "detail": {"queue": "mail", "payload_changed": True}},
             "retried job 5f in mail with a new payload",
@@ -222,7 +222,7 @@ async def test_bulk_deletion_is_one_row_and_a_closed_dialog_is_none(admin: Visit
 
     text = await admin.text("/console/audit?q=delete")
 
-    assert "Today ada deleted 300 failed jobs of sync in crm “wrong <queue>” Details" in text
+    assert "Today ada deleted 300 dead jobs of sync in crm “wrong <queue>” Details" in text
     assert "1 entry." in text
     assert "2 entries." in await admin.text("/console/audit?target=5f")
     assert len((await admin.get("/console/audit/export?q=delete")).text.splitlines()) == 4

@@ -107,7 +107,7 @@ async def test_a_job_that_no_longer_waits_stays_as_it_is(operator, store, action
     answer = await operator.post(f"/console/jobs/{job_id}/{action}", typed)
     page = await operator.get(answer.headers["location"]) if answer.is_redirect else answer
 
-    assert "The job's state is now failed." in dialog
+    assert "The job's state is now dead." in dialog
     assert "Nothing was changed." in words(page.text)
     assert await store.run(get_job(job_id)) == before
 

@@ -91,11 +91,11 @@ async def test_ten_are_retried_first_and_the_result_counts_every_job(operator: V
         assert (await wait_for(store, path, "paused")).counts.done == 10
     await settle(store, await claim_next(store, "billing"), Outcome.COMPLETE)
     await settle(store, await claim_next(store, "billing"), Outcome.FAIL, error_kind="E", max_attempts=1)
-    assert "1 completed, 1 failed again, 8 waiting or running, 13 left." in await operator.text("/console/failed")
+    assert "1 completed, 1 dead again, 8 waiting or running, 13 left." in await operator.text("/console/failed")
     await run(operator, store, path, reason="provider is back")
 
     text = await operator.text(path)
-    assert "23 of 23 jobs Completed 1 Failed again 1 Waiting or running 21" in text
+    assert "23 of 23 jobs Completed 1 Failed again 1 Not finished 21" in text
     assert "provider is back" in text
     assert await states(store, late) == ["dead"]
 
@@ -165,7 +165,7 @@ async def test_unticked_error_is_left_out_after_a_new_count(operator: Visitor, s
 
     dialog = await operator.submit(f"{path}/run", error=kept, reason="fixed")
 
-    assert "Retry 2 failed jobs?" in dialog.text
+    assert "Retry 2 dead jobs?" in dialog.text
     assert 'value="fixed"' in dialog.text
     await wait_for(store, path, "aborted")
     await run(operator, store, dialog.url.path.removesuffix("/run"))
@@ -208,7 +208,7 @@ async def test_large_deletion_needs_the_count_and_can_be_undone_once(
     await run(operator, store, path, typed="2")
     assert await states(store, ids) == ["deleted", "deleted", "dead"]
 
-    assert "deleted 2 failed jobs of echo in billing" in await eventually(lambda: text_with(admin, AUDIT, "Undo…"))
+    assert "deleted 2 dead jobs of echo in billing" in await eventually(lambda: text_with(admin, AUDIT, "Undo…"))
     dialog = await operator.submit(path, OPERATIONS)
     await run(operator, store, dialog.url.path.removesuffix("/run"))
 

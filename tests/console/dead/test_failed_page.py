@@ -21,7 +21,7 @@ async def fail(store: Store, kind: str, message: str = "no") -> str:
 
 
 async def test_largest_error_is_first_until_it_is_marked_as_known(operator: Visitor, store: Store) -> None:
-    assert "No failed jobs" in await operator.text(FAILED)
+    assert "No dead jobs" in await operator.text(FAILED)
     other, *jobs = [await fail(store, kind) for kind in ("KeyError", "OSError", "OSError")]
     link = re.findall(r'class="row"\s+href="([^"]+)"', (await operator.get(FAILED)).text)[0]
     listed = (await operator.get(html.unescape(link))).text
@@ -85,7 +85,7 @@ async def test_dead_letters_have_their_usual_address(viewer):
     assert "Dead letters Jobs that failed" in await viewer.text("/console/dlq")
 
 
-@pytest.mark.parametrize(("search", "title"), [("", "Retry 2 failed jobs?"), ("queue:mail", "Retry 1 failed job?")])
+@pytest.mark.parametrize(("search", "title"), [("", "Retry 2 dead jobs?"), ("queue:mail", "Retry 1 dead job?")])
 async def test_retry_needs_no_selection_and_follows_the_search(operator, store, search, title):
     for queue in ("mail", "billing"):
         await kill_job(store, queue)

@@ -82,11 +82,14 @@ async def test_every_page_of_a_failing_type_has_its_error_its_count_and_run_now(
 
     page = await operator.text(f"/console{path}")
 
-    for text in ("charge is failing", "ConnectionError: no route to the provider", "30 jobs wait to retry", "Run now…"):
+    count = "Retrying 30" if path == "/queues/pay" else "30 jobs wait to retry"
+    for text in ("charge is failing", "ConnectionError: no route to the provider", count, "Run now…"):
         assert text in page
     assert "No waiting jobs" not in page
     assert "Run now" not in await viewer.text(f"/console{path}")
-    assert "charge is failing: 30 jobs wait to retry" in await viewer.text("/console/queues")
+    queues = (await viewer.get("/console/queues")).text
+    assert "charge is failing" in queues
+    assert 'data-label="Retrying">30<' in queues
 
 
 async def test_the_list_of_queues_counts_the_other_failing_types(viewer, store, app):
@@ -95,7 +98,7 @@ async def test_the_list_of_queues_counts_the_other_failing_types(viewer, store, 
     await evaluate_incidents(store)
     app.state.live.refresh()
 
-    assert "is failing: 30 jobs wait to retry 2 more incidents" in await viewer.text("/console/queues")
+    assert "is failing 2 more incidents" in await viewer.text("/console/queues")
 
 
 async def test_incidents_offers_the_retry_of_dead_jobs(operator, store):

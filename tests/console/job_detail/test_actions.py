@@ -142,7 +142,7 @@ async def test_a_job_that_has_changed_refuses_the_action_and_shows_its_state(
 
     assert answer.status_code == 409
     assert "Nothing was changed" in words(answer.text)
-    assert {"completed": "now completed", "dead": "now failed", "running": "now running"}[before.state] in words(
+    assert {"completed": "now completed", "dead": "now dead", "running": "now running"}[before.state] in words(
         answer.text
     )
     assert await store.run(get_job(job_id)) == before

@@ -68,8 +68,8 @@ async def test_children_stand_once_under_their_step_and_lead_to_the_retry_of_the
 
     order = [
         "Created",
-        "1 of 2 jobs completed, 1 failed",
-        "Child 2 of 2 · Failed: OSError",
+        "1 of 2 jobs completed, 1 dead",
+        "Child 2 of 2 · Dead: OSError",
         "Child 1 of 2",
         "Attempt 1",
     ]

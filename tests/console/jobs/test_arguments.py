@@ -118,7 +118,7 @@ async def test_tabs_and_new_filters_keep_the_search_in_arguments(operator):
     page = (await operator.get("/console/jobs?arguments=7003")).text
     added = await operator.get("/console/jobs?arguments=7003&add=type:a")
 
-    assert "arguments: 7003" in words(await follow(operator, page, "Failed"))
+    assert "arguments: 7003" in words(await follow(operator, page, "Dead"))
     assert added.headers["location"] == "/console/jobs?q=type%3Aa&arguments=7003"
 
 
@@ -155,3 +155,17 @@ async def test_number_of_an_order_is_not_taken_for_the_start_of_an_id(operator, 
     await store.run(enqueue_jobs([replace(new_job("other"), id="471100aa-0000-4000-8000-000000000000")]))
 
     assert "Search in arguments" in await operator.text("/console/jobs?q=471100")
+
+
+@pytest.mark.parametrize(
+    ("payload", "shown"),
+    [
+        ("hello big world", "<span> <b>hello big world</b></span>"),
+        ({"first name": "a · b c"}, "<span>first name <b>a · b c</b></span>"),
+        ({"n" * 200: 1}, f"<span>{'n' * 100}…</span>"),
+    ],
+)
+async def test_a_row_sets_values_apart_from_their_names(operator, store, payload, shown):
+    await store.run(enqueue_jobs([new_job("echo", payload)]))
+
+    assert shown in (await operator.get("/console/jobs")).text

@@ -89,7 +89,7 @@ def test_a_chip_removes_only_its_filter() -> None:
 
     assert [(chip.value, chip.remove_path) for chip in chips] == [
         ("a, b", "/jobs?q=-state%3Adead"),
-        ("not failed", "/jobs?q=queue%3Aa+queue%3Ab"),
+        ("not dead", "/jobs?q=queue%3Aa+queue%3Ab"),
     ]
 
 
@@ -142,7 +142,7 @@ async def test_a_long_search_stops_and_continues(
         ("4711", "order: 4711 1 job error: 4711 Text in the last error"),
         ("ord", "order: Search field error: ord Text in the last error"),
         ("type:cha", "type: charge"),
-        ("vip -state:fa", "-state: failed"),
+        ("vip -state:dea", "-state: dead"),
         ('error:"half typed', ""),
     ],
 )

@@ -51,7 +51,7 @@ async def test_the_sidebar_counts_waits_on_every_page(viewer, app, redis_url):
         app.state.live.refresh()
 
         async def has_count():
-            return "Delayed 3 Waits 2 Dead letters" in await viewer.text("/console/jobs")
+            return "Workflows 2 Schedules Leases Delayed 3 Dead letters" in await viewer.text("/console/jobs")
 
         await eventually(has_count)
 

@@ -65,7 +65,7 @@ async def test_expired_jobs_have_a_series_and_do_not_count_as_failed(
 
     for query in ("", "queue=sms", "type=echo"):
         text = await viewer.text(f"/console/metrics?range=15m&{query}")
-        assert "Failed 0 in total Failed attempts 0 in total Expired 3 in total Share of jobs 0%" in text
+        assert "Failed attempts 0 in total Dead 0 in total Expired 3 in total Share of dead jobs 0%" in text
     assert "Expired" not in await viewer.text("/console/metrics?range=15m&type=other")
 
 
@@ -87,7 +87,7 @@ async def test_young_installation_averages_over_its_age_and_compares_nothing(
         text = await viewer.text(f"/console/metrics?range={period}")
         [per_minute] = re.findall(r"Completed per minute Completed (\d+)", text)
         assert 80 < int(per_minute) <= 100
-        assert "report 1 6.8 min 6.8 min" in text
+        assert "report 1 6 min 50 s 6 min 50 s" in text
         assert "Compare" not in text
     assert "last week" not in await viewer.text("/console")
 

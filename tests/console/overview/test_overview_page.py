@@ -26,7 +26,7 @@ async def test_empty_installation_explains_how_to_enqueue(viewer: Visitor) -> No
     page = words((await viewer.get("/console?seconds=-1&offset=-9")).text)
 
     assert "No jobs yet" in page
-    assert "POST /api/jobs" in page
+    assert "welcome.enqueue(" in page
 
 
 async def test_new_error_is_shown_everywhere_and_only_operators_can_retry(
@@ -40,10 +40,10 @@ async def test_new_error_is_shown_everywhere_and_only_operators_can_retry(
     regions = live_regions(html)
     read_only = (await viewer.get("/console")).text
 
-    assert "New error in billing. ValueError: no such address 1 job failed" in words(regions["incidents"])
+    assert "New error in billing. ValueError: no such address 1 dead job" in words(regions["incidents"])
     assert " failed" in words(regions["bell"])
     assert "Dead letters 1 new" in words(regions["sidebar"])
-    assert "Failed 1 Workers 1 4 slots" in words(regions["totals"])
+    assert "Dead 1 Workers 1 4 slots" in words(regions["totals"])
     assert f"queue:billing state:dead group:{group.key}" in html
     assert "Retry…" not in read_only
     assert "See errors" in read_only
@@ -78,7 +78,7 @@ def test_queues_that_cannot_run_come_first_and_healthy_ones_are_left_out() -> No
     assert [queue.name for queue, _ in stuck] == ["unserved", "slower", "slow"]
 
 
-@pytest.mark.parametrize(("steps", "totals"), [(6, ["60", "0", "120"]), (13, ["130", "0"])])
+@pytest.mark.parametrize(("steps", "totals"), [(6, ["60", "0", "0", "120"]), (13, ["130", "0", "0"])])
 def test_last_week_is_drawn_only_if_it_covers_the_range(steps: int, totals: list[str]) -> None:
     last_week = sample.throughput(240, step_s=3600, until_s=WEEK_S)
 
@@ -153,8 +153,9 @@ async def test_expired_jobs_are_still_counted_after_they_are_marked_as_known(ope
 
     assert "Most echo jobs expire 25 of 25 did not start or retry in time in sms." in overview
     assert "Needs attention sms 25 jobs expired in the last hour" in queues
-    assert "Failure rate \N{EN DASH} last 24 h Expired 25 last hour" in queue
-    assert "Expired 25" in queue.partition("Waiting jobs")[2]
+    assert "Failed attempts \N{EN DASH} last 5 min" in queue
+    assert "Expired 25 last hour" in queue
+    assert "Expired 25" in queue.partition("Throughput")[2]
     assert "Most echo jobs expire" not in await operator.text("/console")
     assert "Running normally sms 25 jobs expired in the last hour" in await operator.text("/console/queues")
     assert "Marked as known by operator. Known" in await operator.text("/console/incidents")

@@ -61,7 +61,7 @@ async def test_pages_explain_a_paused_key_and_miss_no_worker(operator, store, jo
     assert re.search(f"{KEY} is paused in mail {note} 20 jobs held Resume…", overview)
     assert (overview.count(KEY), bool(re.search(note, queue))) == (1, True)
     assert f"Paused key {KEY} holds back 20 jobs" in queue
-    assert "Waiting 20 Oldest \N{EN DASH} without held jobs" in queue
+    assert "Waiting 20 Running 0" in queue
     assert "No worker runs" not in overview + queue + await operator.text("/console/workers")
     assert f"The key {KEY} is paused by ada. Reason: Legal <hold>." in await operator.text(f"/console/jobs/{job_id}")
 

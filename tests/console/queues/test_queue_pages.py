@@ -148,7 +148,8 @@ async def test_jobs_held_by_a_key_limit_show_as_waiting(viewer: Visitor, store: 
 
     text = await viewer.text("/console/queues/mail")
 
-    assert "Waiting 3 Running 1 Scheduled 0" in text
+    assert "Waiting 3 Running 1" in text
+    assert "Scheduled 0" in text
     assert "Waiting for the limit per key 3 Key Held Running Actions acme 3 1 of 1" in text
 
 

@@ -41,8 +41,9 @@ def labels(query: str, role: Role = Role.ADMIN) -> list[str]:
         *((word, "Delayed") for word in ("delayed", "scheduled")),
         *((word, "Leases") for word in ("lease", "leases", "stuck")),
         ("pause", "Pause emails…"),
-        ("retry keyerror", "Retry failed jobs with error:keyerror…"),
-        ("retry order:7", "Retry failed jobs with order:7…"),
+        ("retry keyerror", "Retry dead jobs with error:keyerror…"),
+        ("delete failed", "Delete dead jobs…"),
+        ("retry order:7", "Retry dead jobs with order:7…"),
         ("blng", "billing"),
         ("node-1:17", "node-1:17"),
         ("stop node", "Stop node-1:17…"),
@@ -69,7 +70,7 @@ def test_the_answer_is_bounded_and_begins_with_pages() -> None:
     many = sample.snapshot(*(sample.queue(f"queue-{number}") for number in range(900)))
 
     assert len(rank("queue", identity(Role.ADMIN), many)) == MAX_RESULTS
-    assert labels("")[:3] == ["Overview", "Queues", "Jobs"]
+    assert labels("")[:3] == ["Overview", "Incidents", "Queues"]
     assert rank("zzz", identity(Role.ADMIN), many) == []
 
 

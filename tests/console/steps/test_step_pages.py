@@ -108,7 +108,7 @@ async def test_a_wait_that_is_over_offers_no_answer(operator, queue, end, note):
     text = await operator.text(page)
 
     assert (note in text, "Approve…" in text) == (True, False)
-    assert ("No job waits" in await operator.text("/console/waits")) is (end is not pass_deadline)
+    assert ("No job waits" in await operator.text("/console/waits?kind=approval")) is (end is not pass_deadline)
 
 
 async def test_a_step_that_the_task_no_longer_reaches_is_marked(operator, queue):
@@ -142,7 +142,7 @@ async def test_children_are_counted_and_linked_with_failures_first(operator, que
 
     dialog = (await operator.get(f"/console/jobs/{parent.id}/steps/1")).text
 
-    assert "1 of 3 jobs completed, 1 failed" in await operator.text(f"/console/jobs/{parent.id}")
+    assert "1 of 3 jobs completed, 1 dead" in await operator.text(f"/console/jobs/{parent.id}")
     assert dialog.index(f"/jobs/{dead}") < dialog.index("OSError: no paper") < dialog.index(f"/jobs/{completed}")
 
 

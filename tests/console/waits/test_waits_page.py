@@ -1,4 +1,4 @@
-"""The page "Waits": its counts, its lists, and answering the selected jobs."""
+"""The page "Workflows": its counts, its lists, and answering the selected jobs."""
 
 import asyncio
 import html
@@ -45,7 +45,7 @@ def selection(job_ids, number=1):
 
 
 async def open_group(visitor, job_type):
-    [link] = re.findall(rf'href="([^"]+)">{job_type}<', (await visitor.get("/console/waits")).text)
+    [link] = re.findall(rf'href="([^"]+;type={job_type}[^"]*)"', (await visitor.get("/console/waits")).text)
     return (await visitor.get(html.unescape(link))).text
 
 
@@ -56,11 +56,11 @@ async def test_each_type_and_step_has_a_row_that_leads_to_its_jobs(viewer, queue
 
     page, group = await viewer.text("/console/waits"), await open_group(viewer, "ship")
 
-    assert "All 5 Approval 0 Signal 2 Child jobs 0 Sleep 3" in page
-    assert re.search("ship courier <b> Signal line 2 .* trial nap Sleep line 3 ", page)
+    assert "All Approval 0 Signal 2 Child jobs 0 Sleep 3" in page
+    assert re.search("ship line 2 courier <b> Signal, oldest .* trial line 3 nap Sleep, ", page)
     assert sorted(re.findall(r'<tr id="job-([^"]+)"', group)) == sorted(couriers)
     assert (
-        f"order o-{couriers[0][:8]}" in group,
+        f"order o-{couriers[0][:8]}" in words(group),
         "checkbox" in group.partition("<main")[2].partition("</main")[0],
     ) == (True, False)
     assert "5 jobs wait at a step: 2 for a signal, 3 sleeping" in await viewer.text("/console/queues/line")
@@ -78,10 +78,10 @@ async def test_a_large_queue_is_counted_in_the_background_and_lists_its_oldest_j
     app.state.live.waits.expire()
 
     async def is_counted():
-        return "All 9 " in await viewer.text("/console/waits")
+        return "Signal 7 Child jobs 0 Sleep 2" in await viewer.text("/console/waits")
 
     await eventually(is_counted)
-    assert "crawl Other steps Sleep line 2" in await viewer.text("/console/waits")
+    assert "crawl line 2 Other steps Sleep" in await viewer.text("/console/waits")
     group = await open_group(viewer, "ship")
     assert "The oldest 2 of 7 jobs" in words(group)
     [link] = re.findall(r'href="([^"]+)"\s*>Show all in Jobs', group)
@@ -171,7 +171,7 @@ async def test_a_limited_account_sees_its_queue_first_and_answers_only_there(adm
     refused = await admin.post("/console/waits/skip", wait=selection(own + others))
 
     assert page.index("ours") < page.index("theirs")
-    assert ("order o-" in group, 'name="wait"' in group) == (False, False)
+    assert ("order o-" in words(group), 'name="wait"' in group) == (False, False)
     await check_refusal(store, refused, "line", "job.skip")
     assert "ours" in await admin.text("/console/waits")
 

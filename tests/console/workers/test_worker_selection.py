@@ -79,9 +79,9 @@ async def test_rows_show_recent_attempts_and_mark_the_worker_that_fails(operator
 
     page = await operator.text("/console/workers")
 
-    assert "x:1 Fails echo Running 0 / 4 0 60 default" in page
-    assert "y:1 Running 0 / 4 1,204 0 default" in page
-    assert f"z:1 Running 0 / 4 {NOTHING} {NOTHING} default" in page
+    assert "x:1 Fails echo Active 0 / 4 0 60 default" in page
+    assert "y:1 Active 0 / 4 1,204 0 default" in page
+    assert f"z:1 Active 0 / 4 {NOTHING} {NOTHING} default" in page
     assert re.search("echo failed here.* echo default 0 60", await operator.text("/console/workers/x1"))
     assert "Quiet…" in await operator.text("/console/")
     assert "Quiet…" not in await viewer.text("/console/")

@@ -138,7 +138,7 @@ async def test_the_page_shows_leases_and_facts(operator: Visitor, store: Store) 
     page = (await operator.get("/console/workers/tester")).text
 
     assert f'href="/console/jobs/{job_id}"' in page
-    assert "here:1 Running 1 of 4 slots busy" in words(page)
+    assert "here:1 Active 1 of 4 slots busy" in words(page)
     assert 'href="/console/workers/tester"' in (await operator.get("/console/workers")).text
     assert "echo" in words(page)
 

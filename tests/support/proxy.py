@@ -62,6 +62,7 @@ class Proxy:
     splits: sends every byte separately, and more than 1,000 bytes in 1,000 parts. A whole script would take seconds.
     mute: discards all data. The connections stay open.
     refuse: closes new connections at once.
+    blocks: these requests do not reach the server, and their connection is closed. `blocked` counts them.
     loses: the server executes these requests, but the reply is discarded and the connection closed. `lost` counts them.
     holds: the replies to these requests are held back until the connection ends. `held` counts them.
     """
@@ -71,8 +72,10 @@ class Proxy:
         self.splits = False
         self.mute = False
         self.refuse = False
+        self.blocks: Condition = never
         self.loses: Condition = never
         self.holds: Condition = never
+        self.blocked = 0
         self.lost = 0
         self.held = 0
         self.connections = 0
@@ -139,6 +142,9 @@ class Proxy:
                 if self.mute or connection.is_dropped:
                     continue
                 with self._selecting:
+                    if self.blocks(request):
+                        self.blocked += 1
+                        break
                     connection.loses_reply = connection.loses_reply or self.loses(request)
                     connection.holds_reply = connection.holds_reply or self.holds(request)
                 self._send(request, connection.server)

@@ -28,20 +28,24 @@ _FINISH_POLL_S = 0.05
 async def drain(jobs: JobRunner, *, timeout_s: float, waits: asyncio.Task[None], forwarder: FollowUpForwarder) -> None:
     """Stops claiming, lets running jobs finish for `timeout_s`, then stops them and gives them back.
 
+    If Redis is away, results, logs and follow-ups wait for it for the same `timeout_s`.
     Jobs that are given back keep their number of attempts. The claim loops and the renewal of leases must still run.
     `waits` is the task that waits for wake tokens. It is ended here.
     """
     slots = jobs.slots
+
+    def is_done() -> bool:
+        slots.give_back_waiting()  # after an outage, a claim gets its answer late
+        return not (slots.running or slots.reserved or jobs.unsettled or forwarder.is_busy)
+
     started = time.monotonic()
     log.info(log_events.WORKER_DRAINING, running=len(slots.running), buffered=slots.buffered, within_s=timeout_s)
     slots.pause()
     slots.give_back_waiting()
     # A claim that was sent before may still bring jobs. Those that start may finish, the others are given back.
     await _wait_until(lambda: not any(loop.is_claiming for loop in jobs.claim_loops.values()), _CLAIM_TIMEOUT_S)
-    slots.give_back_waiting()
     given_back = 0
-    left_s = started + timeout_s - time.monotonic()
-    has_finished = await _wait_until(lambda: not slots.running and not slots.reserved, left_s)
+    has_finished = await _wait_until(is_done, started + timeout_s - time.monotonic())
     deadline = time.monotonic() + _AFTER_DRAIN_S
     if not has_finished:
         given_back = await _stop_running(jobs)

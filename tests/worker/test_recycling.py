@@ -67,6 +67,20 @@ async def test_a_process_claims_no_more_than_its_limit_and_finishes_those_jobs(s
     assert [(await the_job(store, job_id)).attempts for job_id in ids] == [1, 1, 0, 0, 0]
 
 
+@pytest.mark.parametrize("then", [None, Predecessor(0, {})])
+async def test_a_job_claimed_ahead_starts_in_the_slot_that_the_predecessor_frees(store, redis_url, monkeypatch, then):
+    monkeypatch.setattr("leaseforge_worker.running.slots.STALLED_S", 300.0)
+    monkeypatch.setattr("leaseforge_worker.running.slots.PrefetchEstimate.depth", lambda *_: 1)
+
+    async with Process(redis_url, Predecessor(1, {}), concurrency=2, max_jobs=200, lease_s=300.0).run() as process:
+        await eventually(lambda: process.worker.is_claiming)
+        ids = await enqueue(store, *many("waits", 2))
+        await eventually(lambda: process.started == ids[:1] and process.worker.meters.claimed == 2)
+        process.set_predecessor(then)
+
+        await eventually(lambda: process.started == ids)
+
+
 async def test_a_stop_does_not_wait_for_the_jobs_of_a_recycled_process(store, redis_url):
     await enqueue(store, new_job("waits"))
 

@@ -22,7 +22,7 @@ from leaseforge_worker.loops.step_sender import StepSender
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.attempt import Attempts
 from leaseforge_worker.running.other_workers import OtherWorkers
-from leaseforge_worker.running.recycling import Recycler
+from leaseforge_worker.running.recycling import Predecessor, Recycler
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.settings import WorkerSettings
 
@@ -127,6 +127,13 @@ class JobRunner:
             first_sweep=sweep_call(queue, backoff_base_ms=policy.backoff_base_ms, backoff_cap_ms=policy.backoff_cap_ms),
         )
         return claim_loop
+
+    def set_predecessor(self, predecessor: Predecessor | None) -> None:
+        """Uses the slots that a recycled process has freed, first for the jobs that were claimed ahead."""
+        if self.recycler is not None:
+            self.recycler.set_predecessor(predecessor)
+            self.attempts.start_waiting()
+            self.slots.plan_next_claim()
 
     def stop_cancelled(self, job: ClaimedJob) -> None:
         """Stops a job that an operator cancelled."""

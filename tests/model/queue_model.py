@@ -101,6 +101,7 @@ class QueueModel(AttemptModel):
         promoted = self.promote(limit)
         trimmed, trim_full = self.trim(*bounds)
         self.roll()
+        self.full_sweep_at = self.now
         self._wake()
         waits = [
             max(0, self.places[job_id] - self.now)

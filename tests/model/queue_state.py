@@ -42,6 +42,7 @@ class QueueState:
     fence: int = 0
     lease_ms: int = 0
     swept_at: int | None = None
+    full_sweep_at: int | None = None
     recover_from: int | None = None
     tokens: Fraction | None = None
     tokens_at: int = 0
@@ -121,6 +122,7 @@ class QueueState:
             "fence": self.fence or None,
             "lease_ms": self.lease_ms or None,
             "swept_at": self.swept_at,
+            "full_sweep_at": self.full_sweep_at,
             "recover_from": self.recover_from,
             "rolled": self.rolled,
             "tokens": None if self.tokens is None else float(self.tokens),

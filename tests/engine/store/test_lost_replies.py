@@ -100,6 +100,7 @@ async def renew(door: AnyStore, live_queue: LiveQueue) -> None:
 
 async def check_idle(door: AnyStore, live_queue: LiveQueue) -> None:
     live_queue.raw.hset(live_queue.key("meta"), "rolled", live_queue.now_ms() // 10_000)
+    live_queue.raw.hset(live_queue.key("meta"), "full_sweep_at", live_queue.now_ms())
     assert await door.run(check_idle_call(live_queue.name))
 
 

@@ -9,11 +9,18 @@
 
 -- Longer than the time between two checks.
 local SOON_MS = 5000
+-- With a check every 2 s, the next sweep comes within 30 s.
+local SWEEP_AFTER_MS = 28000
 
 local function check_idle(K, A)
   local prefix, bucket = string.sub(K.meta, 1, -#'meta' - 1), math.floor(NOW / 10000)
-  local rolled, paused, paused_keys = unpack(redis.call('HMGET', K.meta, 'rolled', 'paused', 'paused_keys'))
+  local rolled, paused, paused_keys, full_sweep_at = unpack(
+    redis.call('HMGET', K.meta, 'rolled', 'paused', 'paused_keys', 'full_sweep_at'))
   if paused or paused_keys or (tonumber(rolled) or 0) <= bucket - 3 then
+    return 0
+  end
+  -- Servers also advance `rolled`, so it does not show a sweep. After a failover, the clock may have gone back.
+  if math.abs(NOW - (tonumber(full_sweep_at) or 0)) >= SWEEP_AFTER_MS then
     return 0
   end
   local stats = prefix .. 'stats:10:'

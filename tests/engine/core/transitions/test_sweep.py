@@ -4,6 +4,7 @@ import pytest
 
 from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome, PoisonJob, check_idle_call, sweep_call
+from leaseforge.features.statistics.history import roll_up_call
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LEASE_MS, LiveQueue
 
@@ -129,7 +130,9 @@ def test_there_is_never_more_than_one_token(live_queue: LiveQueue) -> None:
         ("freed_keys", False),
         ("deleted", False),
         ("just completed", False),
+        ("rolled up long ago", False),
         ("swept long ago", False),
+        ("clock went back", False),
     ],
 )
 def test_a_queue_is_idle_only_if_its_sweep_can_wait(live_queue: LiveQueue, state: str, is_idle: bool) -> None:
@@ -147,9 +150,22 @@ def test_a_queue_is_idle_only_if_its_sweep_can_wait(live_queue: LiveQueue, state
         live_queue.raw.zadd(live_queue.key(state), {"entry": live_queue.now_ms()})
     if state != "just completed":
         live_queue.raw.delete(*live_queue.raw.keys(live_queue.key("stats:10:*")))
-    rolled = live_queue.now_ms() // 10_000 - (3 if state == "swept long ago" else 0)
-    live_queue.raw.hset(live_queue.key("meta"), mapping={"rolled": rolled, "swept_at": 1})
+    rolled = live_queue.now_ms() // 10_000 - (3 if state == "rolled up long ago" else 0)
+    full_sweep_at = live_queue.now_ms() + {"swept long ago": -30_000, "clock went back": 600_000}.get(state, 0)
+    live_queue.raw.hset(
+        live_queue.key("meta"), mapping={"rolled": rolled, "swept_at": 1, "full_sweep_at": full_sweep_at}
+    )
 
     assert live_queue.run(check_idle_call(live_queue.name)) is is_idle
     assert (live_queue.raw.hget(live_queue.key("meta"), "swept_at") != b"1") is is_idle
     live_queue.raw.flushdb()  # the state is made up
+
+
+def test_the_roll_up_of_a_server_does_not_replace_a_sweep(live_queue: LiveQueue) -> None:
+    while live_queue.run(roll_up_call(live_queue.name)):
+        pass
+    assert not live_queue.run(check_idle_call(live_queue.name))
+
+    live_queue.sweep()
+
+    assert live_queue.run(check_idle_call(live_queue.name))

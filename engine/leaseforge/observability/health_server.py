@@ -195,6 +195,15 @@ class _Handler(BaseHTTPRequestHandler):
         """Answers without a body."""
         self._answer(with_body=False)
 
+    def do_POST(self) -> None:
+        """Refuses the method."""
+        self.send_response(HTTPStatus.METHOD_NOT_ALLOWED)
+        self.send_header("Allow", "GET, HEAD")
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    do_PUT = do_PATCH = do_DELETE = do_OPTIONS = do_TRACE = do_CONNECT = do_POST
+
     def log_message(self, format: str, *args: object) -> None:
         """Logs nothing: probes come every few seconds."""
 

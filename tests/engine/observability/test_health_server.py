@@ -72,7 +72,7 @@ def test_metrics_are_prometheus_text(told: Told) -> None:
 def test_other_paths_and_methods_are_refused(told: Told) -> None:
     assert told.ask("/")[0] == 404
     assert told.ask("/metrics/../etc/passwd")[0] == 404
-    assert told.ask("/metrics", "POST")[0] == 501
+    assert {told.ask("/health", method)[0] for method in ("POST", "PUT", "PATCH", "DELETE", "OPTIONS")} == {405}
     assert told.ask("/livez", "HEAD")[::2] == (200, b"")
 
 

@@ -10,7 +10,7 @@ from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.model.keys import LAYOUT_VERSION, SYSTEM, layout_fix, layout_problem
 from leaseforge.observability.log_events import STORE_UNSAFE
 from leaseforge.store.call import Call, script_call
-from leaseforge.store.server_report import software_name
+from leaseforge.store.server_report import is_replay_refused, parse_version, software_name
 
 MIN_VERSION = (7, 0)
 CLOCK_SKEW_MS = 1000
@@ -61,7 +61,7 @@ def check_info(info: Mapping[str, Any], kind: str = "single") -> Iterator[Findin
         yield Finding("topology", "error", *_WRONG_SCHEME[mode])
         return
     version = str(info.get("redis_version", "0.0"))
-    if tuple(int(part) for part in version.split(".")[:2] if part.isdecimal()) < MIN_VERSION:
+    if parse_version(version) < MIN_VERSION:
         yield Finding("version", "error", f"Redis {version} is too old", "7.0 or newer is needed")
     else:
         yield Finding("version", "ok", software_name(info) or version)
@@ -94,10 +94,10 @@ def _check_persistence(info: Mapping[str, Any]) -> Finding:
     return Finding("persistence", "ok", "appendonly is on")
 
 
-def check_replay(reply: bytes) -> Finding:
+def check_replay(info: Mapping[str, Any], reply: object) -> Finding:
     """Checks the reply of REPLAY_PROBE."""
-    if reply == b"OK":
-        return Finding("replay", "ok", "the user default may replay the append-only file")
+    if not is_replay_refused(info, reply):
+        return Finding("replay", "ok", "no known ACL rule blocks the replay of the append-only file")
     detail = "a restart can lose data, because the user default may not replay the append-only file"
     return Finding("replay", "warning", detail, f"before Redis starts again, {RESTART_GUIDE}")
 

@@ -25,6 +25,8 @@ MEMORY_HIGH = 0.8
 """Share of the memory limit at which pages show a warning. A full server refuses new jobs."""
 REPLAY_PROBE = ("ACL", "DRYRUN", "default", "HSET", "lf:check", "field", "value")
 """Redis replays its append-only file as the user `default`. This command answers OK if that user may write."""
+_REPLAYS_ALL_SINCE = {"valkey_version": (9, 1, 2), "redis_version": (8, 6, 2)}
+"""The first versions that we know to replay the file whatever that user may do."""
 _MIN_REPLICAS = "min-replicas-to-write"
 _REFUSALS = (faults.NoPermissionError, faults.ResponseError)
 
@@ -199,6 +201,18 @@ def software_name(info: Mapping[str, Any]) -> str | None:
     return f"Redis {info['redis_version']}" if "redis_version" in info else None
 
 
+def parse_version(version: object) -> tuple[int, ...]:
+    """Returns the numbers of a version in the reply of INFO."""
+    return tuple(int(part) for part in str(version).split(".") if part.isdecimal())
+
+
+def is_replay_refused(info: Mapping[str, Any], reply: object) -> bool:
+    """Reads the reply of REPLAY_PROBE. Only Redis's own refusal counts, because hosted services may reply anything."""
+    if any(parse_version(info.get(field)) >= first for field, first in _REPLAYS_ALL_SINCE.items()):
+        return False
+    return "has no permissions" in str(reply)
+
+
 def _memory(info: Mapping[str, Any]) -> Memory:
     return Memory(
         used=_int_field(info, "used_memory"),
@@ -218,7 +232,7 @@ def _persistence(info: Mapping[str, Any], fsync: str | None, replay: bytes | Non
         snapshot_ok=info.get("rdb_last_bgsave_status", "ok") == "ok",
         saved_at=datetime.fromtimestamp(saved, UTC) if saved else None,
         changes_since=_int_field(info, "rdb_changes_since_last_save"),
-        can_replay=replay in (None, b"OK"),
+        can_replay=not is_replay_refused(info, replay),
         dropped_writes=_int_field(info, "unexpected_error_replies"),
     )
 

@@ -13,7 +13,7 @@ from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import connect
 from leaseforge.store.checks.topology import check_password
-from leaseforge.store.server_check import check_info, check_report, check_timing
+from leaseforge.store.server_check import check_info, check_replay, check_report, check_timing
 from tests.engine.store.any_store import open_store
 from tests.support import free_port
 from tests.support.live_queue import LiveQueue
@@ -179,3 +179,20 @@ async def test_a_server_without_a_free_connection_does_not_blame_the_password(ow
                 await store.ping()
 
     assert (finding.check, finding.detail) == ("connections", "Redis has no connection left")
+
+
+@pytest.mark.parametrize(
+    ("info", "reply", "level"),
+    [
+        (GOOD, b"This user has no permissions to run the 'hset' command", "warning"),
+        ({"redis_version": "7.4.7"}, b"User default has no permissions to access the 'lf:check' key", "warning"),
+        ({"redis_version": "7.2.4", "valkey_version": "9.0.0"}, b"User default has no permissions", "warning"),
+        ({"redis_version": "7.2.4", "valkey_version": "9.1.2"}, b"User default has no permissions", "ok"),
+        ({"redis_version": "8.8.0"}, b"User default has no permissions", "ok"),
+        (GOOD, b"OK", "ok"),
+        (GOOD, b"not supported", "ok"),
+        (GOOD, [], "ok"),
+    ],
+)
+def test_only_a_refusal_that_loses_data_warns_of_a_restart(info, reply, level):
+    assert check_replay(info, reply).level == level

@@ -76,7 +76,7 @@ async def _inspect_primary(
     # Most users may not ask, and hosted servers lack the command.
     with suppress(faults.ResponseError):
         if info.get("aof_enabled") and await allows_commands(send, REPLAY_PROBE):
-            found.append(check_replay(await send(*REPLAY_PROBE)))
+            found.append(check_replay(info, await send(*REPLAY_PROBE)))
     found.append(await _check_permissions(send, needed))
     if not _has_error(found):
         found.append(await probe_lua(send, queue))

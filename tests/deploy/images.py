@@ -13,6 +13,8 @@ from tests.deploy.builder import Builder
 from tests.deploy.dockerfile import LOCKS, ROOT
 
 BASE = "localhost/python:debian"
+# The official Python image has no compiled standard library.
+_WITHOUT_BYTECODE = """--customize-hook=find "$1/usr/lib" -name '*.pyc' -delete"""
 # $1: the image's tree; the pairs of folders behind `--` in front of the command are mounted. Only /tmp can be written.
 _ENTER = r"""
 set -e
@@ -52,7 +54,7 @@ class Images:
 
     def prepare(self) -> None:
         """Makes the base, and a copy of the sources with every wheel in it."""
-        self.make_base(BASE, "--include=python3,python3-venv,ca-certificates")
+        self.make_base(BASE, "--include=python3,python3-venv,ca-certificates", _WITHOUT_BYTECODE)
         ignored = shutil.ignore_patterns(".*", "__pycache__", "*.whl", "screenshots", "results")
         for name in ("engine", "auth", "control", "api", "console", "worker", "cli", "templates", "static", "deploy"):
             shutil.copytree(ROOT / name, self.context / name, ignore=ignored)

@@ -22,7 +22,7 @@ from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode
 from tests.deploy.builder import ACCOUNT, builder
 from tests.deploy.dockerfile import DOCKER
-from tests.deploy.images import Images
+from tests.deploy.images import BASE, Images
 from tests.support import Process, eventually_sync, free_port
 
 pytestmark = [pytest.mark.soak, pytest.mark.linux, pytest.mark.timeout(2400)]
@@ -97,6 +97,17 @@ def test_an_image_holds_what_it_runs_and_no_more(images: Images, server_image: s
     assert images.run(server_image, ["python3", "-c", "import litestar, leaseforge_console"]).returncode == 0
     assert images.run(worker_image, ["python3", "-c", "import litestar"]).returncode != 0
     assert "'server' extra" in images.run(worker_image, ["leaseforge", "server"]).stderr
+
+
+def test_a_process_compiles_no_module_at_its_start(images: Images, server_image: str, worker_image: str) -> None:
+    def compiled(image: str, module: str) -> list[str]:
+        ended = images.run(image, ["python3", "-v", "-c", f"import {module}"])
+        assert ended.returncode == 0, ended.stderr[-2000:]
+        return re.findall(r"^# code object from (\S+\.py)$", ended.stderr, re.MULTILINE)
+
+    assert len(compiled(BASE, "asyncio")) > 20
+    assert compiled(worker_image, "leaseforge_worker.main") == []
+    assert compiled(server_image, "leaseforge_api.server.serve") == []
 
 
 def test_an_image_runs_as_nobody_special_and_writes_nothing(images: Images, worker_image: str) -> None:

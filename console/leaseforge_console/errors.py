@@ -22,6 +22,10 @@ from leaseforge_console.login.views import sso_error_page
 from leaseforge_console.paths import HOME, local_path, login_path
 
 _OUTAGE_ADVICE = {
+    "single": (
+        "Try again in a moment. If this lasts, check that Redis is running and that its disk is not full. "
+        "Repeating a request is safe."
+    ),
     "sentinel": (
         "The server cannot use the primary. A failover usually takes less than a minute. "
         "If this lasts, check that a replica and most Sentinels are running. Repeating a request is safe."

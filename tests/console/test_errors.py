@@ -13,7 +13,8 @@ from leaseforge_control.live.poller import TooManyStreams
 from tests.console.browsing import Visitor, words
 from tests.support.servers import IS_CLUSTER
 
-OUTAGE = "The server cannot use part or all of the cluster." if IS_CLUSTER else "Try again in a moment."
+SINGLE_OUTAGE = "Try again in a moment. If this lasts, check that Redis is running and that its disk is not full."
+OUTAGE = "The server cannot use part or all of the cluster." if IS_CLUSTER else SINGLE_OUTAGE
 
 FAILURES: dict[str, tuple[Callable[[], Exception], int, str]] = {
     "not permitted": (lambda: auth.NotPermitted("queues:write"), 403, "You don't have permission to do this. "),

@@ -141,6 +141,20 @@ spec:
             summary: "Redis uses {{ $value | humanizePercentage }} of its memory"
             description: "At 100 % new jobs are refused (503); what was accepted goes on."
             runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}{{ else }}docs/runbook{{ end }}/redis-memory-high.md"
+        # Only on Kubernetes: the kubelet reports the volume.
+        - alert: LeaseforgeRedisDiskHigh
+          expr: |-
+            max by (namespace, persistentvolumeclaim) (
+              1 - kubelet_volume_stats_available_bytes{persistentvolumeclaim=~"data-leaseforge-redis-.+"}
+                / kubelet_volume_stats_capacity_bytes
+            ) > 0.75
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "The volume of Redis is {{ $value | humanizePercentage }} full"
+            description: "Redis exits when {{ $labels.persistentvolumeclaim }} is full, and all work stops."
+            runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}{{ else }}docs/runbook{{ end }}/redis-disk-high.md"
         - alert: LeaseforgeJournalBehind
           expr: |-
             max(leaseforge_journal_behind_seconds) > 60

@@ -257,6 +257,24 @@ tests:
               description: "At 100 % new jobs are refused (503); what was accepted goes on."
               runbook_url: docs/runbook/redis-memory-high.md
 
+  - name: the volume of Redis fills
+    interval: 1m
+    input_series:
+      - {series: 'kubelet_volume_stats_available_bytes{namespace="leaseforge",persistentvolumeclaim="data-leaseforge-redis-0"}', values: "300x9 200x10"}
+      - {series: 'kubelet_volume_stats_capacity_bytes{namespace="leaseforge",persistentvolumeclaim="data-leaseforge-redis-0"}', values: "1000x20"}
+      - {series: 'kubelet_volume_stats_available_bytes{namespace="leaseforge",persistentvolumeclaim="other"}', values: "0x20"}
+      - {series: 'kubelet_volume_stats_capacity_bytes{namespace="leaseforge",persistentvolumeclaim="other"}', values: "1000x20"}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: LeaseforgeRedisDiskHigh}
+      - eval_time: 16m
+        alertname: LeaseforgeRedisDiskHigh
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: leaseforge, persistentvolumeclaim: data-leaseforge-redis-0}
+            exp_annotations:
+              summary: The volume of Redis is 80% full
+              description: Redis exits when data-leaseforge-redis-0 is full, and all work stops.
+              runbook_url: docs/runbook/redis-disk-high.md
+
   - name: Postgres is behind
     interval: 1m
     input_series:

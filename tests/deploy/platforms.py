@@ -18,11 +18,11 @@ from tests.support import free_port
 from tests.support.leaseforge_processes import start_api_server, start_worker
 from tests.support.processes import StartProcess
 
-_COMMAND = re.compile(r"^(\S.*?)(?: <<'EOF'\n((?s:.*?))\nEOF)?$", re.MULTILINE)
+_COMMAND = re.compile(r"^(\S.*?(?:\n  .*)*)(?: <<'EOF'\n((?s:.*?))\nEOF)?$", re.MULTILINE)
 
 
 class CommandFailed(Exception):
-    """A command waited for a Redis that did not start. The message is the log of Redis."""
+    """A command failed. If it waited for a Redis that did not start, the message is the log of Redis."""
 
 
 class Platform:
@@ -45,9 +45,18 @@ class Platform:
         ignored = shutil.ignore_patterns("secrets", "*.env", "wheelhouse")
         shutil.copytree(ROOT / "deploy", self.deploy, dirs_exist_ok=True, ignore=ignored)
 
-    def paste(self, block: str) -> None:
+    def paste(self, block: str, *, goes_on: bool = False) -> int:
+        """With `goes_on`, it runs the next command after a failure, as a terminal does. Returns the failures."""
+        failures = 0
         for line, document in _COMMAND.findall(block):
-            self.run(shlex.split(line, comments=True), document)
+            try:
+                for command in line.split("&&\n"):
+                    self.run(shlex.split(command, comments=True), document)
+            except (CommandFailed, subprocess.CalledProcessError):
+                if not goes_on:
+                    raise
+                failures += 1
+        return failures
 
     def run(self, words: list[str], document: str) -> None:
         raise NotImplementedError
@@ -125,6 +134,8 @@ class Compose(Platform):
 
 
 class Kubernetes(Platform):
+    _is_backup_checked = False
+
     def install(self) -> None:
         self.paste("deploy/kubernetes/make-secrets | kubectl create -f -\nkubectl apply -k $OVERLAY")
 
@@ -160,7 +171,13 @@ class Kubernetes(Platform):
                 shutil.rmtree(self.redis.data)
             case ["create", "-f", "-"]:
                 self._create_volume(yaml.safe_load(document))
-            case ["wait", *_] | ["debug", "leaseforge-redis-0", *_] | ["rollout", "restart", "deploy", *_]:
+            case ["replace", "--force", "-f", file]:
+                self._run_job(yaml.safe_load((self.deploy.parent / file).read_text()))
+            case ["wait", "--for=condition=complete", "job/check-backup", _] if not self._is_backup_checked:
+                raise CommandFailed("the Job has not succeeded")
+            case ["delete", "job", "check-backup"]:
+                self._is_backup_checked = False
+            case ["wait" | "logs", *_] | ["debug", "leaseforge-redis-0", *_] | ["rollout", "restart", "deploy", *_]:
                 pass
             case _:
                 raise AssertionError(f"unexpected command: {words}")
@@ -190,5 +207,14 @@ class Kubernetes(Platform):
     def _create_volume(self, manifest: dict) -> None:
         if manifest["kind"] == "VolumeSnapshot":
             shutil.copytree(self.redis.data, self.deploy / manifest["metadata"]["name"])
+        elif self.redis.data.exists():
+            raise CommandFailed("the claim already exists")
         else:
             shutil.copytree(self.deploy / manifest["spec"]["dataSource"]["name"], self.redis.data)
+
+    def _run_job(self, job: dict) -> None:
+        pod = job["spec"]["template"]["spec"]
+        [container], [volume] = pod["containers"], pod["volumes"]
+        snapshot = self.deploy / volume["ephemeral"]["volumeClaimTemplate"]["spec"]["dataSource"]["name"]
+        argv = [word.replace(container["volumeMounts"][0]["mountPath"], str(snapshot)) for word in container["command"]]
+        self._is_backup_checked = subprocess.run(argv, timeout=60, check=False).returncode == 0

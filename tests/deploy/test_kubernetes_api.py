@@ -79,6 +79,19 @@ def test_every_variant_applies_and_its_pods_are_admitted(kubernetes: ControlPlan
     assert kubernetes.kubectl(*DRY_RUN, manifests=pods).count("created") == len(pods)
 
 
+def test_the_job_that_checks_a_backup_is_admitted_and_has_the_image_of_redis(kubernetes: ControlPlane) -> None:
+    job = yaml.safe_load((KUBERNETES / "check-backup.yaml").read_text())
+    template = job["spec"]["template"]
+    kubernetes.apply(rendered("kind"))
+
+    for _ in ("new", "left by an earlier restore"):
+        kubernetes.kubectl("replace", "--force", "--filename=-", manifests=[job])
+    kubernetes.kubectl(*DRY_RUN, manifests=[make_pod("check-backup", template, "leaseforge")])
+
+    [check], [redis] = containers(template), containers(dict(workloads(rendered("kind")))["leaseforge-redis"])
+    assert check["image"] == redis["image"]
+
+
 def test_the_namespace_refuses_a_pod_that_is_not_restricted(kubernetes: ControlPlane) -> None:
     kubernetes.apply(rendered("prod"))
     pod = make_pod(*next(workloads(rendered("prod"))))

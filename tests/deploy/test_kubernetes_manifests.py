@@ -126,7 +126,7 @@ def test_nothing_else_stands_in_the_folder() -> None:
         paths += [patch["path"] for patch in content.get("patches", ()) if "path" in patch]
         paths += [file for config in content.get("configMapGenerator", ()) for file in config.get("files", ())]
         used |= {(kustomization.parent / path).resolve() for path in paths} | {kustomization.resolve()}
-    others = {"README.md", "kind-config.yaml", "kind-traefik.yaml", "make-secrets", "make-rule"}
+    others = {"README.md", "check-backup.yaml", "kind-config.yaml", "kind-traefik.yaml", "make-secrets", "make-rule"}
 
     assert {path.name for path in KUBERNETES.rglob("*") if path.is_file() and path.resolve() not in used} == others
 

@@ -54,6 +54,11 @@ def follow(platform, procedure):
     platform.paste(block(PROCEDURES[type(platform)][procedure]))
 
 
+def restore(platform, **options):
+    check = block("check-backup.yaml") if isinstance(platform, Kubernetes) else ""
+    return platform.paste(check + block(PROCEDURES[type(platform)]["restore"]), **options)
+
+
 def finish_upgrade(platform):
     """Steps 4 and 6 of the upgrade."""
     if isinstance(platform, Compose):
@@ -194,10 +199,42 @@ def test_data_outlives_restart_crash_rewrite_and_restore(install, kind):
     follow(platform, "back up")
     assert observe(platform, credentials) == before
     use(platform, "after-backup")
-    follow(platform, "restore")
+    restore(platform)
     assert observe(platform, credentials) == before
     assert info(platform)["unexpected_error_replies"] == 0
     assert_refuses_anonymous_clients(platform)
+
+
+def damaged_backups(platform):
+    """Damages the backup in another way before each turn."""
+    folder = platform.deploy / "redis-before-upgrade"
+    archive = platform.deploy / "compose" / "redis-backup.tar.gz"
+    if isinstance(platform, Compose):
+        folder.mkdir()
+        subprocess.run(["tar", "-C", folder, "-xzf", archive], check=True)
+        os.truncate(archive, archive.stat().st_size // 2)
+        yield "truncated archive"
+    [changes] = folder.glob("appendonlydir/*.incr.aof")
+    for name, damage in (
+        ("damaged file", lambda: changes.write_bytes(changes.read_bytes().replace(b"EXEC\r\n", b"?", 1))),
+        ("no data", lambda: shutil.rmtree(changes.parent)),
+    ):
+        damage()
+        subprocess.run(["tar", "-C", folder, "-czf", archive, "."], check=True)
+        yield name
+
+
+@both_platforms
+def test_restore_of_a_damaged_backup_deletes_nothing(install, kind):
+    platform = install(kind)
+    follow(platform, "back up")
+    credentials = use(platform, "first")
+    before = observe(platform, credentials)
+
+    for damage in damaged_backups(platform):
+        assert restore(platform, goes_on=True), damage
+        assert observe(platform, credentials) == before, damage
+        assert not list(platform.redis.data.glob(".*")), damage
 
 
 @both_platforms

@@ -86,6 +86,7 @@ nav:
       - operations/containers.md
       - operations/kubernetes.md
       - operations/redis.md
+      - operations/high-availability.md
       - operations/journal.md
       - operations/security.md
       - operations/backup.md

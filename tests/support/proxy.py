@@ -57,7 +57,7 @@ def every_third(condition: Condition) -> Condition:
 class Proxy:
     """Forwards connections to a port on this machine. Faults can be changed while it runs.
 
-    target: the port for new connections. Open ones stay where they are, as when a name gets another address.
+    target: the loopback address for new connections. Open ones stay where they are, as when a name moves.
     latency_s: delays all data in both directions.
     splits: sends every byte separately, and more than 1,000 bytes in 1,000 parts. A whole script would take seconds.
     mute: discards all data. The connections stay open.
@@ -79,7 +79,7 @@ class Proxy:
         self.lost = 0
         self.held = 0
         self.connections = 0
-        self.target = port
+        self.target = ("127.0.0.1", port)
         self._open: list[_Connection] = []
         self._selecting = threading.Lock()
         self._opening = threading.Lock()  # or a connection that is being opened would survive `cut`
@@ -127,7 +127,7 @@ class Proxy:
                 try:
                     if self.refuse:
                         raise ConnectionRefusedError
-                    server = socket.create_connection(("127.0.0.1", self.target))
+                    server = socket.create_connection(self.target)
                 except OSError:  # the client notices that its connection closes
                     _close(client)
                     continue

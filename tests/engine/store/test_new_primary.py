@@ -44,7 +44,7 @@ def refuse_reads(node):
 
 
 def move(site, end=demote):
-    site.proxy.target = site.new.port
+    site.proxy.target = ("127.0.0.1", site.new.port)
     end(site.old)
 
 
@@ -79,7 +79,7 @@ async def test_a_write_that_no_replica_confirms_is_repeated_on_the_new_primary(k
     async with aclosing(open_store(kind, site.url)) as store:
         first = asyncio.create_task(store.run(enqueue(durability="replicated")))
         await eventually(lambda: site.old.client.zcard(READY))
-        site.proxy.target = site.new.port
+        site.proxy.target = ("127.0.0.1", site.new.port)
         with pytest.raises(ReplicasUnavailable):
             await first
 
@@ -132,7 +132,7 @@ async def test_a_redis_that_stays_read_only_gets_few_connections(kind, site, mon
                 await store.run(enqueue())
         assert site.proxy.connections <= 25
 
-        site.proxy.target = site.new.port
+        site.proxy.target = ("127.0.0.1", site.new.port)
         now += 1
         with suppress(StoreReadOnly):
             await store.run(enqueue())

@@ -73,6 +73,7 @@ nav:
       - guides/steps.md
       - guides/batches.md
       - guides/fairness.md
+      - guides/apis.md
       - guides/frameworks.md
       - guides/http.md
       - guides/migrating.md

@@ -1,4 +1,4 @@
-"""Each way to change the primary on purpose, with the shipped Redis users. With -s it prints its figures."""
+"""Each way to change the primary on purpose, on the Redis of high-availability.md. With -s it prints its figures."""
 
 import asyncio
 import signal

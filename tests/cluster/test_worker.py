@@ -1,8 +1,12 @@
 """A worker on a cluster, where one blocking command cannot wait for queues in different slots."""
 
+import asyncio
+
 import pytest
 
+from leaseforge import AsyncClient, Continue, task
 from leaseforge.model.jobs import JobState
+from leaseforge.model.keys import waiter_channel
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge_worker.demo.tasks import TASKS
@@ -31,3 +35,30 @@ async def test_a_worker_waits_for_queues_on_different_nodes(cluster: OwnCluster,
             ids = await enqueue(store, *(new_job("echo", queue=queue) for queue in QUEUES))
 
             assert {(await ended(store, job_id)).state for job_id in ids} == {JobState.COMPLETED}
+
+
+async def test_pages_store_jobs_on_other_nodes_where_a_cancellation_reaches_them(cluster: OwnCluster) -> None:
+    started = []
+
+    @task
+    async def row(ctx):
+        started.append(ctx.job_id)
+        await asyncio.Event().wait()
+
+    @task(queue=QUEUES[0])
+    async def crawl(ctx, page: int):
+        ctx.enqueue(row, queue=QUEUES[page % 2])
+        if page < 3:
+            raise Continue(payload=page + 1)
+
+    async with (
+        AsyncClient(cluster.url) as client,
+        a_worker(cluster.url, crawl, row, queues=",".join(QUEUES), lease_s=600),
+    ):
+        await client.result(await client.enqueue(crawl, 1), timeout=20)
+        await eventually(lambda: len(started) == 3)
+        await eventually(lambda: any(node.client.pubsub_channels(waiter_channel("workers")) for node in cluster.nodes))
+        for job_id in started:
+            await client.cancel(job_id)
+
+        assert [(await client.wait(job_id, timeout=20)).state for job_id in started] == ["cancelled"] * 3

@@ -133,6 +133,24 @@ class Store(BaseStore):
         """The address of the cluster node that held a key at the last call."""
         return self._node_address(self._client, key)
 
+    async def listen(self, name: str, receive: Callable[[str], None]) -> None:
+        """Passes on the messages of a shared channel until it is cancelled. Messages may be lost.
+
+        Uses a separate connection, which it opens again after an error of Redis.
+        """
+        self._open()
+        subscription, call = Subscription(self.timeout_s, name, receive), layout_call()
+        self._listeners.add(subscription)
+        try:
+            while True:
+                await subscription.read_until_closed(partial(self._open_subscriber, call))
+                if self.address.kind == "cluster":
+                    with suppress(LeaseforgeError):
+                        await self._call(call)  # finds the node that has replaced a failed one
+        finally:
+            self._listeners.discard(subscription)
+            await subscription.aclose()
+
     async def check(self) -> None:
         """Checks that the server is safe for jobs. In a cluster it checks every primary.
 
@@ -174,6 +192,7 @@ class Store(BaseStore):
         self._kept_waiting = KeptConnections(self._waiting)
         self._nodes: dict[RedisUrl, Client] = {}
         self._subscription = Subscription(self.timeout_s)
+        self._listeners: set[Subscription] = set()
 
     def _open_client(self, address: RedisUrl) -> Client:
         # No timeout in redis-py: on Python 3.11 it loses a cancellation that arrives while it sends.
@@ -271,7 +290,8 @@ class Store(BaseStore):
         """Closes idle connections now and busy ones after their call. New ones look up the primary again."""
         if not self._allow_reconnect():
             return
-        self._subscription.expire()
+        for subscription in (self._subscription, *self._listeners):
+            subscription.expire()
         for pool in (self._client.connection_pool, self._waiting.connection_pool):
             if IS_REDIS_PY_RECENT:
                 await pool.update_active_connections_for_reconnect()

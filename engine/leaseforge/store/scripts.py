@@ -9,6 +9,7 @@ a script that can call one of these functions ends with that code. The numbers g
 
 Redis creates every function and variable of a script again at each call. So the loader leaves out those that the
 script does not use. A header can also name functions that few calls need, after `defers`: they are created on demand.
+That also keeps a large script within the 200 local names that Lua allows a function.
 """
 
 import hashlib

@@ -79,10 +79,15 @@ class _Subscription(Generic[E]):
 
 
 class Subscription(_Subscription[asyncio.Event]):
-    """For asyncio. A task reads the connection. `timeout_s` limits the time to connect."""
+    """For asyncio. A task reads the connection. `timeout_s` limits the time to connect.
 
-    def __init__(self, timeout_s: float) -> None:
+    With a `name`, it reads a channel that several processes share, and passes each message to `receive`.
+    """
+
+    def __init__(self, timeout_s: float, name: str = "", receive: Callable[[str], None] | None = None) -> None:
         super().__init__(asyncio.Event)
+        self._id = name or self._id
+        self._receive = receive
         self._timeout_s = timeout_s
         self._reader: asyncio.Task[None] | None = None
         self._turns = asyncio.Semaphore(_CALLS_AT_ONCE)
@@ -108,6 +113,14 @@ class Subscription(_Subscription[asyncio.Event]):
             async with asyncio.timeout(seconds):
                 await waiter.wakeup.wait()
 
+    async def read_until_closed(self, connect: Callable[[], Client]) -> None:
+        """Opens a connection without a waiter. Returns when it has ended and the next one may be opened."""
+        reader = self._reader = asyncio.create_task(self._read(connect), context=Context())
+        await asyncio.wait([reader])
+        if not reader.cancelled():
+            reader.result()
+        await asyncio.sleep(max(0.0, self._connect_at - time.monotonic()))
+
     def expire(self) -> None:
         """Starts to close the connection. The next pause opens a new one."""
         if self._reader is not None and not self._reader.cancelling():
@@ -128,6 +141,8 @@ class Subscription(_Subscription[asyncio.Event]):
                     await pubsub.subscribe(waiter_channel(self._id))
                 while message := await pubsub.get_message(timeout=SILENCE_S):
                     self._dispatch(message)
+                    if self._receive is not None and message["type"] == "message":
+                        self._receive(message["data"].decode(errors="replace"))
             finally:
                 self.subscriber = ""
                 for part in (pubsub, *with_sentinels(client)):

@@ -13,7 +13,7 @@ from leaseforge.model.errors import AttemptEnded, BadInput, PayloadTooLarge, Too
 from leaseforge.model.jobs import Options, Parent
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.context import Context
-from leaseforge_worker.jobs import outcomes
+from leaseforge_worker.jobs import attempt_end, outcomes
 from leaseforge_worker.jobs.job import ClaimedJob
 from tests.worker.builders import Clock, claimed, claimed_job
 
@@ -115,7 +115,7 @@ def test_only_a_completion_takes_follow_ups_along() -> None:
     ctx.enqueue("next")
 
     def follow_ups(end: Any) -> int:
-        settlement = outcomes.settlement_for(job, RetryPolicy(), end)
+        settlement = attempt_end.settlement_for(job, RetryPolicy(), end)
         assert settlement is not None
         return len(settlement.follow_ups)
 

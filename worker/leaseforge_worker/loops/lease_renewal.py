@@ -78,7 +78,7 @@ class LeaseRenewer:
         self._thread.start()
 
     def refresh(self) -> None:
-        """Starts a pass now, for jobs that wait until their lease is confirmed. Callable from any thread."""
+        """Starts a pass now, to confirm leases or to learn of a cancellation. Callable from any thread."""
         self._early = True
         self._wake.set()
 

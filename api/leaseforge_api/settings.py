@@ -101,7 +101,7 @@ class ServerSettings:
 def _completed(oidc: OidcSettings, auth: AuthSettings, problems: list[FieldProblem]) -> OidcSettings | None:
     """Adds the server's own addresses to the settings of single sign-on."""
     if not auth.password_login and not oidc.is_on:
-        message = "must stay on without single sign-on (LEASEFORGE_OIDC_ISSUER), or no user could log in"
+        message = "must stay on without single sign-on (LEASEFORGE_OIDC_ISSUER), or no user could sign in"
         problems.append(FieldProblem("LEASEFORGE_PASSWORD_LOGIN", message))
     try:
         return oidc.completed(web_url=auth.web_url, root_path=auth.root_path)

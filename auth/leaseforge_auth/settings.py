@@ -172,13 +172,13 @@ class AuthSettings:
         "LEASEFORGE_PASSWORD_LOGIN",
         default=True,
         parse=boolean,
-        help="off: only accounts in LEASEFORGE_BREAK_GLASS can log in with a password",
+        help="off: only accounts in LEASEFORGE_BREAK_GLASS can sign in with a password",
     )
     break_glass: tuple[str, ...] = setting(
         "LEASEFORGE_BREAK_GLASS",
         default=(),
         parse=usernames,
-        help="emergency accounts that can log in with a password while LEASEFORGE_PASSWORD_LOGIN is off",
+        help="emergency accounts that can sign in with a password while LEASEFORGE_PASSWORD_LOGIN is off",
     )
     audit_keep: int = setting(
         "LEASEFORGE_AUDIT_KEEP",

@@ -33,10 +33,10 @@ SECTIONS = {
         "leases": ("commands.leases:leases", "List running jobs, show their stacks and restart them."),
     },
     "Manage access": {
-        "login": ("commands.login:login", "Log in to a server."),
-        "logout": ("commands.login:logout", "Delete the saved login."),
+        "login": ("commands.login:login", "Sign in to a server."),
+        "logout": ("commands.login:logout", "Delete the saved sign-in."),
         "users": ("commands.users:users", "List, create and change accounts."),
-        "audit": ("commands.audit:audit", "Verify and export the audit trail."),
+        "audit": ("commands.audit:audit", "Verify and export the audit log."),
         "acl": ("commands.acl:acl", "Print Redis users with minimal permissions."),
     },
     "Deploy": {

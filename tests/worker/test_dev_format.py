@@ -92,7 +92,7 @@ def test_job_gives_one_line_after_its_own_and_demo_jobs_give_none(start, client)
     ("name", "expected"),
     [
         ("snooze", ["TIME snooze retrying DURATION jobs.py:17 Retry: later"]),
-        ("flow", ["TIME flow waiting DURATION at step 'paid'"]),
+        ("flow", ["TIME flow waits DURATION at step 'paid'"]),
         ("typo", ["TIME typo retrying unknown_type: no task of this worker is named 'typo'"]),
         (
             "crash",

@@ -58,7 +58,7 @@ class Refused(CommandFailed):
         self.retry_after_s = _seconds(headers.get("retry-after"))
         detail = str(problem.get("detail") or problem.get("title") or http.client.responses.get(status, "refused"))
         request_id = problem.get("request_id") or headers.get("x-request-id") or "-"
-        hint = "; log in with: leaseforge login" if status == http.HTTPStatus.UNAUTHORIZED else ""
+        hint = "; sign in with: leaseforge login" if status == http.HTTPStatus.UNAUTHORIZED else ""
         line = printable(f"{detail}{hint} ({status} {self.kind}, request {request_id})")
         super().__init__(line, _EXIT_CODES.get(status, ExitCode.FAILED))
 
@@ -265,7 +265,7 @@ def _seconds(text: str | None) -> float:
 
 
 def api_credentials() -> ApiCredentials:
-    """Reads URL and token from the environment or the saved login. Raises SettingsError and CommandFailed."""
+    """Reads URL and token from the environment or the saved sign-in. Raises SettingsError and CommandFailed."""
     return load_credentials(read_settings(ClientSettings, os.environ))
 
 

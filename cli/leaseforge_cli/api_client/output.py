@@ -26,7 +26,7 @@ json_option = click.option("--json", "as_json", is_flag=True, help="print the re
 erase_option = click.option("--erase", is_flag=True, help="delete for good, without undo")
 ids_argument = click.argument("ids", nargs=-1, required=True, metavar="ID...")
 yes_option = click.option("--yes", is_flag=True, help="skip the confirmation")
-reason_option = click.option("--reason", metavar="TEXT", help="reason for the audit trail")
+reason_option = click.option("--reason", metavar="TEXT", help="reason for the audit log")
 
 
 def limit_option(noun: str) -> Callable[[F], F]:

@@ -40,13 +40,13 @@ def login_file() -> Path:
 
 
 def read_login() -> Login | None:
-    """Returns the saved login, or None. Raises CommandFailed if other users can read the file, or it is damaged."""
+    """Returns the saved sign-in, or None. Raises CommandFailed if other users can read the file, or it is damaged."""
     path = login_file()
     try:
         with path.open("rb") as file:
             if stat.S_IMODE(os.fstat(file.fileno()).st_mode) & 0o077:
                 raise CommandFailed(
-                    f"other users can read {path}: revoke its token and log in again with: leaseforge login",
+                    f"other users can read {path}: revoke its token and sign in again with: leaseforge login",
                     ExitCode.NOT_LOGGED_IN,
                 )
             return msgspec.json.decode(trim(decode_text(file.read(_MAX_BYTES))), type=Login)
@@ -54,7 +54,7 @@ def read_login() -> Login | None:
         return None
     except (OSError, ValueError, msgspec.MsgspecError) as error:
         raise CommandFailed(
-            f"cannot read {path} ({error}); log in again with: leaseforge login", ExitCode.NOT_LOGGED_IN
+            f"cannot read {path} ({error}); sign in again with: leaseforge login", ExitCode.NOT_LOGGED_IN
         ) from error
 
 
@@ -75,13 +75,13 @@ def save_login(login: Login) -> Path:
 
 
 def delete_login() -> None:
-    """Deletes the saved login."""
+    """Deletes the saved sign-in."""
     with contextlib.suppress(FileNotFoundError):
         login_file().unlink()
 
 
 def load_credentials(settings: ClientSettings) -> ApiCredentials:
-    """Returns the URL and token from the environment, or else from the saved login.
+    """Returns the URL and token from the environment, or else from the saved sign-in.
 
     A saved token is sent only to its own server. Raises CommandFailed if there is no token.
     """
@@ -91,10 +91,10 @@ def load_credentials(settings: ClientSettings) -> ApiCredentials:
     if settings.token is not None:
         return ApiCredentials(saved.url if saved else LOCAL_URL, settings.token)
     if saved is None:
-        raise CommandFailed("not logged in: run leaseforge login, or set LEASEFORGE_TOKEN", ExitCode.NOT_LOGGED_IN)
+        raise CommandFailed("not signed in: run leaseforge login, or set LEASEFORGE_TOKEN", ExitCode.NOT_LOGGED_IN)
     if settings.api_url not in (None, saved.url):
         raise CommandFailed(
-            f"the saved login is for {saved.url}, not for {settings.api_url}: log in there, or set LEASEFORGE_TOKEN",
+            f"the saved sign-in is for {saved.url}, not for {settings.api_url}: sign in there, or set LEASEFORGE_TOKEN",
             ExitCode.NOT_LOGGED_IN,
         )
     return ApiCredentials(saved.url, saved.token)

@@ -28,7 +28,7 @@ def api_token(text: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class ClientSettings:
-    """These variables override the saved login."""
+    """These variables override the saved sign-in."""
 
     api_url: str | None = setting(
         "LEASEFORGE_API_URL", default=None, parse=api_url, help="URL of the server, without /api"

@@ -1,4 +1,4 @@
-"""`leaseforge audit`: verifies and exports the audit trail."""
+"""`leaseforge audit`: verifies and exports the audit log."""
 
 import asyncio
 import sys
@@ -32,7 +32,7 @@ class HeadText(click.ParamType):  # type: ignore[type-arg]  # not generic in old
 
 @click.group()
 def audit() -> None:
-    """Verify and export the audit trail.
+    """Verify and export the audit log.
 
     Requires the server's settings LEASEFORGE_REDIS_URL and LEASEFORGE_AUTH_SECRET, with all secrets used since the
     oldest entry.

@@ -70,7 +70,7 @@ def jobs() -> None:
 def list_jobs(limit: int, as_json: bool, **filters: Any) -> None:
     """List jobs that match QUERY and the options.
 
-    Example: leaseforge jobs list 'order:4711 state:failed'. Put -- before a query that starts with a minus.
+    Example: leaseforge jobs list 'order:4711 state:dead'. Put -- before a query that starts with a minus.
     """
     with api_client() as client:
         page = client.get_list("jobs", limit=limit, **filters)
@@ -171,7 +171,7 @@ def requeue(ids: tuple[str, ...], reason: str | None, from_step: int | str | Non
 @reason_option
 @yes_option
 def cancel(ids: tuple[str, ...], reason: str | None, yes: bool) -> int:
-    """Cancel waiting jobs, and ask running jobs to stop."""
+    """Cancel waiting and delayed jobs, and ask running jobs to stop."""
     confirm(f"Cancel {count_of(len(ids), 'job')}?", yes=yes)
     return _act(ids, "cancel", reason, done="is cancelled, or stops soon if it was running")
 
@@ -203,7 +203,7 @@ def restore(ids: tuple[str, ...], reason: str | None) -> int:
 @click.option("--priority", type=int, required=True, help="new priority; higher runs first")
 @reason_option
 def reprioritise(ids: tuple[str, ...], priority: int, reason: str | None) -> int:
-    """Change the priority of waiting jobs."""
+    """Change the priority of waiting or delayed jobs."""
     return _act(ids, "reprioritise", reason, done=f"has priority {priority}", priority=priority)
 
 
@@ -213,7 +213,7 @@ def reprioritise(ids: tuple[str, ...], priority: int, reason: str | None) -> int
 @click.option("--delay", type=DELAY, metavar="DURATION", help="time from now, such as 5m; 0 runs the jobs now")
 @reason_option
 def reschedule(ids: tuple[str, ...], at: str | None, delay: float | None, reason: str | None) -> int:
-    """Hold waiting jobs until a time."""
+    """Hold waiting or delayed jobs until a time."""
     if (at is None) == (delay is None):
         raise click.UsageError("give either --at or --delay")
     return _act(ids, "reschedule", reason, done="is rescheduled", at=at, delay_seconds=delay)

@@ -21,9 +21,9 @@ LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 @click.command()
 @click.option("--url", type=SettingType(api_url), help="URL of the server (LEASEFORGE_API_URL)")
 @click.option("--user", "username", help="name of the account")
-@click.option("--token", "with_token", is_flag=True, help="log in with an API token instead of a password")
+@click.option("--token", "with_token", is_flag=True, help="sign in with an API token instead of a password")
 def login(url: str | None, username: str | None, with_token: bool) -> None:
-    """Log in to a server and save the token for other commands.
+    """Sign in to a server and save the token for other commands.
 
     Asks for everything that is not given as an option. Without a terminal, the password or API token is the first line
     of standard input. The token is saved in your configuration folder, in a file that only you can read. After a login
@@ -31,7 +31,7 @@ def login(url: str | None, username: str | None, with_token: bool) -> None:
     """
     settings = read_settings(ClientSettings, os.environ)
     if settings.token is not None:
-        click.echo("warning: LEASEFORGE_TOKEN is set and overrides the saved login", err=True)
+        click.echo("warning: LEASEFORGE_TOKEN is set and overrides the saved sign-in", err=True)
     address = url or settings.api_url or _ask_url()
     _warn_if_unencrypted(address)
     if with_token:
@@ -44,15 +44,15 @@ def login(url: str | None, username: str | None, with_token: bool) -> None:
         account = client.get("auth/me")
     path = save_login(Login(address, token, str(account["username"])))
     roles = ", ".join(account["roles"]) or "no roles"
-    click.echo(f"logged in to {address} as {account['username']} ({roles}), saved in {path}")
+    click.echo(f"signed in to {address} as {account['username']} ({roles}), saved in {path}")
 
 
 @click.command()
 def logout() -> None:
-    """Delete the saved login. Revokes its token, except API tokens."""
+    """Delete the saved sign-in. Revokes its token, except API tokens."""
     saved = read_login()
     if saved is None:
-        click.echo("not logged in")
+        click.echo("not signed in")
         return
     try:
         if not saved.token.startswith("lf_"):
@@ -62,7 +62,7 @@ def logout() -> None:
         if refused.code != ExitCode.NOT_LOGGED_IN:
             raise
     delete_login()
-    click.echo(f"logged out from {saved.url}")
+    click.echo(f"signed out of {saved.url}")
 
 
 def _ask_url() -> str:

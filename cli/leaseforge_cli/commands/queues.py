@@ -83,7 +83,7 @@ def list_queues(limit: int, as_json: bool) -> None:
 @name_argument
 @json_option
 def show(name: str, as_json: bool) -> None:
-    """Show the limits of a queue and the number of jobs in each state."""
+    """Show the settings of a queue and the number of jobs in each state."""
     with api_client() as client:
         _show(client.get(f"queues/{segment(name)}"), as_json=as_json)
 

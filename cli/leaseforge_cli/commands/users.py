@@ -1,4 +1,4 @@
-"""`leaseforge users`: manages accounts directly in Redis, with entries in the audit trail."""
+"""`leaseforge users`: manages accounts directly in Redis, with entries in the audit log."""
 
 import asyncio
 import getpass
@@ -106,7 +106,7 @@ def create(username: str, roles: tuple[str, ...], generate: bool, ends_at: datet
 def set_roles(username: str, roles: tuple[str, ...]) -> None:
     """Replace the roles of an account."""
     _act(catalog.USER_CHANGE, actions.change_user, username, roles=[Role(role) for role in roles])
-    click.echo(f"{username} now has the roles {', '.join(roles)} and must log in again")
+    click.echo(f"{username} now has the roles {', '.join(roles)} and must sign in again")
 
 
 @users.command("queues")
@@ -118,7 +118,7 @@ def set_queues(username: str, queues: Queues, allows_all: bool) -> None:
     if allows_all == bool(queues):
         raise click.UsageError("use either --queue or --all")
     _act(catalog.USER_CHANGE, actions.change_user, username, queues=queues)
-    click.echo(f"{username} now has access to {', '.join(queues or ['all queues'])} and must log in again")
+    click.echo(f"{username} now has access to {', '.join(queues or ['all queues'])} and must sign in again")
 
 
 @users.command("password")
@@ -164,7 +164,7 @@ def set_end_date(username: str, time: str) -> None:
 def log_out(username: str) -> None:
     """End all sessions of an account and revoke its access tokens and personal API tokens."""
     _act(catalog.USER_LOGOUT, actions.log_out_user, username)
-    click.echo(f"{username} is logged out everywhere")
+    click.echo(f"{username} is signed out everywhere")
 
 
 @users.command("delete")
@@ -205,7 +205,7 @@ async def _run(settings: ServerSettings, work: Callable[[Store, Users], Awaitabl
         passwords.close()
 
 
-# The audit trail records HTTP statuses. These are what a server would have returned.
+# The audit log records HTTP statuses. These are what a server would have returned.
 _DONE, _REFUSED, _FAILED = 200, 400, 500
 
 

@@ -86,7 +86,7 @@ READ_REPLY = "import json, sys; print(json.load(sys.stdin)['access_token'])"
 def banner(url: str, login: Login, *, has_own_tasks: bool) -> str:
     """The text printed when everything runs: address, login, and how to enqueue a first job."""
     shown = f"{login.password}   ({login.explanation})" if login.password else login.explanation
-    who = f"  user      {login.username}\n  password  {shown}" if login.username else f"  log in    {shown}"
+    who = f"  user      {login.username}\n  password  {shown}" if login.username else f"  sign in   {shown}"
     first_job = "" if has_own_tasks else f"A first job, from another terminal:\n\n{_curl_commands(url, login)}\n\n"
     return f"""
 Leaseforge is running.

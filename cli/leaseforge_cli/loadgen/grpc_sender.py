@@ -94,7 +94,7 @@ class GrpcSender:
 
     def _failure(self, error: grpc.RpcError) -> EnqueueFailed:
         code = error.code()
-        hint = "; log in with leaseforge login, or set LEASEFORGE_TOKEN" if code.name == "UNAUTHENTICATED" else ""
+        hint = "; sign in with leaseforge login, or set LEASEFORGE_TOKEN" if code.name == "UNAUTHENTICATED" else ""
         message = f"gateway {self._url}: {error.details()}{hint} ({code.name})"
         return EnqueueFailed(code.name, printable(message), _EXIT_CODES.get(code, ExitCode.FAILED))
 

@@ -49,7 +49,7 @@ def oidc(**values: str) -> dict[str, str]:
         (ON | WEB | oidc(ALLOWED_HOSTS="https://a.example"), "OIDC_ALLOWED_HOSTS", "host names"),
         (ON | WEB | oidc(TRUST_EMAIL="maybe"), "OIDC_TRUST_EMAIL", "true or false"),
         (ON | WEB | oidc(PROVIDER_NAME="x" * 41), "OIDC_PROVIDER_NAME", "40"),
-        ({"LEASEFORGE_PASSWORD_LOGIN": "off"}, "PASSWORD_LOGIN", "no user could log in"),
+        ({"LEASEFORGE_PASSWORD_LOGIN": "off"}, "PASSWORD_LOGIN", "no user could sign in"),
         ({"LEASEFORGE_BREAK_GLASS": "admin"}, "BREAK_GLASS", "unless"),
         (
             ON | WEB | {"LEASEFORGE_PASSWORD_LOGIN": "off", "LEASEFORGE_BREAK_GLASS": "a b"},

@@ -49,7 +49,7 @@ def test_an_api_token_is_kept_likewise(run: Run, api: Api, monkeypatch: pytest.M
     logged_in = run("login", "--token", stdin=f"{api.token}\n".encode())
 
     assert logged_in.code == ExitCode.OK
-    assert f"logged in to {api.url} as admin (admin)" in logged_in.out
+    assert f"signed in to {api.url} as admin (admin)" in logged_in.out
     assert api.token not in logged_in.out
     assert run("queues", "list").code == ExitCode.OK
 
@@ -75,7 +75,7 @@ def test_a_kept_token_is_sent_to_no_other_server(run: Run, url: str, monkeypatch
     failed = run("queues", "list")
 
     assert failed.code == ExitCode.NOT_LOGGED_IN
-    assert f"the saved login is for {url}" in failed.err
+    assert f"the saved sign-in is for {url}" in failed.err
 
 
 def test_a_login_others_could_read_is_not_used(run: Run, url: str, config_home: Path) -> None:
@@ -105,7 +105,7 @@ def test_logging_out_ends_the_token_too(run: Run, url: str, config_home: Path, m
     assert run("logout").code == ExitCode.OK
 
     assert not kept(config_home).exists()
-    assert run("logout").out == "not logged in\n"
+    assert run("logout").out == "not signed in\n"
     monkeypatch.setenv("LEASEFORGE_API_URL", url)
     monkeypatch.setenv("LEASEFORGE_TOKEN", token)
     assert run("queues", "list").code == ExitCode.NOT_LOGGED_IN

@@ -96,7 +96,7 @@ def test_a_missing_token_is_reported_before_anything_is_sent(
     ended = run("loadgen", "--grpc", f"http://{gateway}", "-duration", "0.1")
 
     assert ended.code == ExitCode.NOT_LOGGED_IN
-    assert "log in with leaseforge login, or set LEASEFORGE_TOKEN (UNAUTHENTICATED)" in ended.err
+    assert "sign in with leaseforge login, or set LEASEFORGE_TOKEN (UNAUTHENTICATED)" in ended.err
 
 
 def test_an_unavailable_gateway_is_reported(run: Run) -> None:

@@ -15,7 +15,7 @@ from leaseforge_worker.settings import WorkerSettings
 _DEMO_PACKAGES = ("leaseforge_worker.", "leaseforge_cli.")
 _OUTCOMES = {
     JobState.COMPLETED: ("completed", "green", logging.INFO),
-    JobState.SCHEDULED: ("waiting", "cyan", logging.INFO),
+    JobState.SCHEDULED: ("waits", "cyan", logging.INFO),
     JobState.READY: ("released", "cyan", logging.INFO),
     JobState.CANCELLED: ("cancelled", "yellow", logging.INFO),
     JobState.RETRYING: ("retrying", "yellow", logging.WARNING),

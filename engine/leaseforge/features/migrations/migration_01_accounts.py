@@ -1,4 +1,4 @@
-"""Layout 1 keeps accounts, sessions, tokens and the audit trail under `lf:`, where workers can read them."""
+"""Layout 1 keeps accounts, sessions, tokens and the audit log under `lf:`, where workers can read them."""
 
 from leaseforge.features.migrations.conversion import (
     AUTH_PREFIX,
@@ -12,7 +12,7 @@ from leaseforge.store.call import Plan
 
 
 def move_auth_keys(context: ConversionContext) -> Plan[None]:
-    """Renames the keys. Their content and lifetime stay, so the audit trail still verifies."""
+    """Renames the keys. Their content and lifetime stay, so the audit log still verifies."""
     cursor = b"0"
     while True:
         cursor, moved, *taken = yield from script_call("move_auth_keys", SYSTEM, cursor, AUTH_PREFIX)
@@ -26,4 +26,4 @@ def move_auth_keys(context: ConversionContext) -> Plan[None]:
             return
 
 
-CONVERSION = Conversion("Move accounts, sessions, tokens and the audit trail", "key", 1, move_auth_keys)
+CONVERSION = Conversion("Move accounts, sessions, tokens and the audit log", "key", 1, move_auth_keys)

@@ -54,14 +54,19 @@ def _is_at_fault(workers: Collection[str], query: JobQuery, since: datetime) -> 
     """
     completed = yield from _sample(query.between("finished", since, None), JobState.COMPLETED)
     failed = [*(yield from _sample(query, JobState.RETRYING)), *(yield from _sample(query, JobState.DEAD))]
-    # Later attempts do not count: one burst of bad data fails again and again.
-    failed_at = [job.started_at for job in failed if job.started_at and job.worker in workers and job.failures == 1]
+    failed = [job for job in failed if job.worker in workers]
     rescued = yield from _find_rescued(workers, completed)
-    if len(rescued) >= MIN_COMPLETED:
-        failed_at += [at for times in rescued for at in times]
-        return (yield from _alternates(workers, query, [at for at in failed_at if at >= since], 1))
+    # If every job fails once, one worker may get the first attempts and another the retries.
+    most_failures = max([*(job.failures for job in failed), *map(len, rescued)], default=0)
+    if not any(job.worker not in workers and _count_failures(job) < most_failures for job in completed):
+        return False
+    has_good_data = len(rescued) >= MIN_COMPLETED
+    # Otherwise only first failures count, because one burst of bad data fails again and again.
+    failed_at = [job.started_at for job in failed if job.started_at and (has_good_data or job.failures == 1)]
+    failed_at += [at for times in rescued for at in times]
     since = max((job.finished_at or since for job in completed if job.worker in workers), default=since)
-    return (yield from _alternates(workers, query, [at for at in failed_at if at >= since], MIN_ALTERNATIONS))
+    count = 1 if has_good_data else MIN_ALTERNATIONS
+    return (yield from _alternates(workers, query, [at for at in failed_at if at >= since], count))
 
 
 def _find_rescued(workers: Collection[str], completed: Sequence[Job]) -> Plan[list[list[datetime]]]:

@@ -90,21 +90,23 @@ async def test_a_worker_that_claims_a_burst_of_bad_data_is_not_blamed(store, red
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fails_again", [True, False], ids=["broken", "a short outage"])
-async def test_a_worker_whose_jobs_complete_elsewhere_is_blamed_if_it_still_fails(store, redis_url, fails_again):
+async def test_a_worker_whose_jobs_complete_elsewhere_is_blamed_once_nothing_else_explains_it(store, redis_url):
     async with a_worker(redis_url, import_row_on_full_disk) as bad:
         await run(store, many("import_row", 25, {}))
         async with a_worker(redis_url, import_row) as good:
-            await choose(store, bad, good, only=good)
-            await retry(store)
-            if fails_again:
-                await choose(store, bad, good, only=bad)
-                await run(store, many("import_row", 1, {}))
-            await choose(store, bad, good)
 
-            incident = await find_incident(store)
+            async def find_blamed_after(worker, work):
+                await choose(store, bad, good, only=worker)
+                await work
+                await choose(store, bad, good)
+                incident = await find_incident(store)
+                return incident.worker if incident else ""
 
-    assert (incident and incident.worker) == (bad.run_id if fails_again else None)
+            may_be_an_outage = await find_blamed_after(good, retry(store))
+            may_always_fail_once = await find_blamed_after(bad, run(store, many("import_row", 1, {})))
+            blamed = await find_blamed_after(bad, retry(store))
+
+    assert (may_be_an_outage, may_always_fail_once, blamed) == ("", "", bad.run_id)
 
 
 @pytest.mark.parametrize("max_attempts", [1, 5])

@@ -46,10 +46,14 @@ def shown(content: bytes | None, content_type: str = "application/json", *, reve
     return _text_or_bytes(content)
 
 
-def masked_json(content: bytes) -> Any:
-    """Decodes JSON and masks its secrets. Raises ValueError if it is invalid or nested too deep."""
+def masked_json(content: bytes, *, by_value: bool = False) -> Any:
+    """Decodes JSON and masks its secrets by name. Raises ValueError if it is invalid or nested too deep.
+
+    `by_value` also masks what looks like a secret, as in errors. That includes a tenth of the ids of a card's length.
+    """
     try:
-        return _masked(decode_exactly(content))[0]
+        value = _masked(decode_exactly(content))[0]
+        return _masked_by_value(value) if by_value else value
     except (msgspec.DecodeError, RecursionError) as error:
         raise ValueError("not valid JSON") from error
 
@@ -117,6 +121,16 @@ def _others_read_secrets(content: bytes) -> bool:
     except ValueError:
         return False
     return found
+
+
+def _masked_by_value(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {redacted_text(name): _masked_by_value(inner) for name, inner in value.items()}
+    if isinstance(value, list):
+        return [_masked_by_value(inner) for inner in value]
+    if isinstance(value, int):
+        return MASK if redacted_text(str(value)) == MASK else value
+    return redacted_text(value) if isinstance(value, str) else value
 
 
 def _masked(value: Any) -> tuple[Any, bool, int]:

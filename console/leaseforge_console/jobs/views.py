@@ -11,7 +11,7 @@ from leaseforge.features.search.counts import JobCounts
 from leaseforge.features.search.find import JobPage
 from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import JobState
-from leaseforge.model.query import SUBSTATES, WORD, JobQuery, Term
+from leaseforge.model.query import RESERVED_NAMES, SUBSTATES, WORD, JobQuery, Term, split_assignment
 from leaseforge.model.ranges import RANGE_NAMES, TIME_NAMES
 from leaseforge_auth.accounts.saved_views import SavedView
 from leaseforge_console.bulk.selection import SelectionBar, selection_bar
@@ -177,12 +177,13 @@ class JobsPage:
 
     @property
     def suggestion(self) -> tuple[str, str] | None:
-        """Path and text of the search that `waits:signal` or `expired` may mean. Both are searches for a tag."""
+        """Path and text of the search that `waits:signal`, `expired` or `queue=mail` may mean. Each is a tag."""
         for term in self.query.terms:
-            if term.name != "state" and term.value.lower() in SUBSTATES:
-                state = Term("state", term.value.lower(), term.sign)
-                query = JobQuery(tuple(state if each == term else each for each in self.query.terms))
-                return jobs_path(query), str(state)
+            is_substate = term.name != "state" and term.value.lower() in SUBSTATES
+            meant = Term("state", term.value.lower(), term.sign) if is_substate else split_assignment(term)
+            if meant and meant.name in RESERVED_NAMES:
+                query = JobQuery(tuple(meant if each == term else each for each in self.query.terms))
+                return jobs_path(query), str(meant)
         return None
 
     def _chip(self, terms: list[Term]) -> Chip:

@@ -3,6 +3,7 @@
 import re
 from dataclasses import replace
 from html import unescape
+from urllib.parse import quote
 
 import pytest
 
@@ -169,3 +170,48 @@ async def test_a_row_sets_values_apart_from_their_names(operator, store, payload
     await store.run(enqueue_jobs([new_job("echo", payload)]))
 
     assert shown in (await operator.get("/console/jobs")).text
+
+
+@pytest.mark.parametrize(
+    ("value", "secret"),
+    [
+        ("postgres://app:hunter2@db", "hunter2"),
+        ("redis://:hunter2@db:6379/3", "hunter2"),
+        ("sk_live_hunter2hunter2", "hunter2"),
+        ([{"header": "Bearer hunter2hunter2"}], "hunter2"),
+        ({"sk_live_hunter2hunter2": 1}, "hunter2"),
+        ("x" * 72 + " postgres://app:hunter2hunter2@db", "hunt"),
+        ("4242 4242 4242 4242", "4242 42"),
+        (4242424242424242, "42424242"),
+    ],
+)
+async def test_rows_and_excerpts_mask_what_looks_like_a_secret_but_the_search_finds_it(operator, store, value, secret):
+    job = await store.run(enqueue_job(new_job("sync", {"to": value})))
+
+    for search in ("", "to", secret):
+        rows = live_regions((await operator.get(f"/console/jobs?arguments={search}")).text)["jobs"]
+        assert ("sync" in rows, secret in words(rows)) == (True, False)
+    assert secret in await operator.text(f"/console/jobs/{job.id}")
+
+
+def test_rows_mask_search_fields_and_tags_too():
+    assert job_summary(sample.job(search=("card:4242424242424242",))) == "card [masked]"
+    assert job_summary(sample.job(tags=("sk_live_hunter2hunter2",))).startswith("[masked] · ")
+
+
+@pytest.mark.parametrize(
+    ("typed", "button"),
+    [
+        ("customer_id=7003", "Search in arguments"),
+        ('"customer_id": 7003,', "Search in arguments"),
+        ('"type": "late fee"', "Search in arguments"),
+        ("type=bill", "Search for type:bill"),
+    ],
+)
+async def test_an_assignment_or_a_line_of_the_payload_leads_to_its_job(operator, store, typed, button):
+    await store.run(enqueue_job(new_job("other", {"customer_id": 1, "order": 7003})))
+    job = await store.run(enqueue_job(new_job("bill", {"customer_id": 7003, "type": "late fee"})))
+
+    page = (await operator.get(f"/console/jobs?q={quote(typed)}")).text
+
+    assert re.findall(r'<tr id="job-([\w-]+)', await follow(operator, page, button)) == [job.id]

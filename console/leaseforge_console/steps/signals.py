@@ -13,8 +13,10 @@ from leaseforge.model.steps import MAX_VALUE_BYTES, Step
 from leaseforge.model.typed_text import trim, unquote
 from leaseforge.model.value_shapes import read_shape
 from leaseforge_console.job_detail.json_text import find_json_error
+from leaseforge_console.payloads import visible
 
 _CONTAINERS = (inspect.AnyType, inspect.CollectionType, inspect.TupleType, inspect.DictType, inspect.TypedDictType)
+_CONSTANTS = {"true": "true", "false": "false", "none": "null"}
 _EXAMPLES = {
     "datetime": "2030-01-31T18:00:00+01:00",
     "date": "2030-01-31",
@@ -26,15 +28,21 @@ _EXAMPLES = {
 
 @dataclass(frozen=True, slots=True)
 class SignalField:
-    """The field for the value. It has several lines if the value can be a list or an object."""
+    """The field for the value. It has several lines if the value can be a list or an object.
+
+    `options` has the values and the labels of a select, if the waits take only a few values.
+    """
 
     hint: str
     is_json: bool
+    options: list[tuple[str, str]] | None = None
 
 
 def describe_field(steps: Iterable[Step]) -> SignalField:
     """Says what the waits expect."""
     shapes = {expected_type(step): step for step in steps}
+    if len(shapes) == 1 and (options := _list_options(*shapes)):
+        return SignalField("", is_json=False, options=[("", "Choose…"), *options])
     decoders = [_decoder(shape) for shape in shapes]
     expected = " or ".join(_describe_type(step) for shape, step in shapes.items() if shape)
     is_json = any(_takes_containers(shape) for shape in shapes)
@@ -53,6 +61,8 @@ def read_signal(typed: str, step: Step) -> bytes:
     readings = [] if fault else [text or "null"]
     if text and not _takes_containers(expected_type(step)):
         readings += [msgspec.json.encode(each).decode() for each in (text, unquote(text))]
+    if constant := _CONSTANTS.get(text.lower()):  # last, so that a wait for text gets "True" as typed
+        readings.append(constant)
     if not readings:
         raise _bad_value(f"Enter JSON, with text in double quotes. {str(fault).removesuffix('.')}")
     value = next((each.encode() for each in readings if not _find_problem(decode, each)), None)
@@ -76,9 +86,27 @@ def _decoder(shape: str) -> Callable[[bytes], Any]:
 
 def _takes_containers(shape: str) -> bool:
     """True if the value can be a list or an object. Its text needs quotes, so that mistakes in the JSON show."""
+    return any(isinstance(member, _CONTAINERS) for member in _list_members(shape))
+
+
+def _list_members(shape: str) -> tuple[inspect.Type, ...]:
     info = inspect.type_info(read_shape(shape))
-    members = info.types if isinstance(info, inspect.UnionType) else (info,)
-    return any(isinstance(member, _CONTAINERS) for member in members)
+    return info.types if isinstance(info, inspect.UnionType) else (info,)
+
+
+def _list_options(shape: str) -> list[tuple[str, str]]:
+    """Returns the JSON and the label of each value of a boolean, a literal or an enum. Empty for other types."""
+    values: list[object] = []
+    for member in _list_members(shape):
+        if isinstance(member, inspect.LiteralType):
+            values += member.values
+        elif isinstance(member, inspect.BoolType):
+            values += [True, False]
+        elif isinstance(member, inspect.NoneType):
+            values.append(None)
+        else:
+            return []
+    return [(msgspec.json.encode(value).decode(), visible(str(value)) or '""') for value in values]
 
 
 def _describe_type(step: Step) -> str:

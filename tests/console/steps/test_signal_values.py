@@ -78,6 +78,10 @@ def wait_for(annotation, *, has_shape=True):
     [
         (str, " DHL-1\n", "DHL-1"),
         (str, "12345", "12345"),
+        (str, "True", "True"),
+        (bool, "True", True),
+        (bool, " FALSE ", False),
+        (int | None, "None", None),
         (str, '"DHL-1"', "DHL-1"),
         (str, "{not json", "{not json"),
         (str | None, '"A" street', '"A" street'),
@@ -182,7 +186,7 @@ def test_an_unreadable_type_takes_any_json(name):
 @pytest.mark.parametrize(
     ("annotation", "hint", "is_json"),
     [
-        (Choice, "The task expects Literal['yes', 'no']. Quotes are optional.", False),
+        (str, "The task expects str. Quotes are optional.", False),
         (
             date | None,
             "The task expects date | None, such as 2030-01-31. Quotes are optional. Leave empty for null.",
@@ -202,3 +206,20 @@ def test_the_field_says_what_to_type(annotation, hint, is_json):
 def test_an_empty_field_is_refused_for_a_class_that_checks_its_own_values(annotation):
     with pytest.raises(BadInput, match="Enter a value"):
         read_signal("", wait_for(annotation))
+
+
+@pytest.mark.parametrize(
+    ("annotation", "received"),
+    [
+        (bool | None, {"True": True, "False": False, "None": None}),
+        (Choice, {"yes": "yes", "no": "no"}),
+        (Size, {"s": Size.SMALL, "l": Size.LARGE}),
+        (bool | str, {}),
+    ],
+)
+def test_booleans_and_choices_are_selected(annotation, received):
+    step, decode = wait_for(annotation), payloads.decoder(annotation)
+
+    options = describe_field([step]).options or []
+
+    assert {label: decode(read_signal(value, step)) for value, label in options[1:]} == received

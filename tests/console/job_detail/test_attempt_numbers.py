@@ -1,0 +1,42 @@
+"""The numbers of a workflow's failed attempts, after a real worker has run it."""
+
+import re
+
+import pytest
+
+from leaseforge import StepFailed, Steps, current_context, task
+from leaseforge.model.validation import new_job
+from tests.worker.workers import a_worker, ended, enqueue
+
+
+def fail_until(attempt):
+    if current_context().attempt < attempt:
+        raise ConnectionError("no answer")
+
+
+@task(name="order", max_attempts=3, retry_delay=0.02)
+def order(reserves_at: int, charges_at: int, undoes: bool) -> None:
+    steps = Steps()
+    steps.run("reserve", fail_until, reserves_at)
+    try:
+        steps.run("charge", fail_until, charges_at)
+    except StepFailed:
+        if undoes:
+            steps.run("release", fail_until, 0)
+        raise
+
+
+@pytest.mark.parametrize(
+    ("reserves_at", "charges_at", "undoes", "numbers"),
+    [(1, 9, False, "123"), (1, 9, True, "123"), (3, 9, False, "12123"), (2, 4, False, "112")],
+    ids=["dies", "undoes its work and dies", "two steps fail", "completes"],
+)
+async def test_each_step_counts_from_one(operator, store, redis_url, reserves_at, charges_at, undoes, numbers):
+    payload = {"reserves_at": reserves_at, "charges_at": charges_at, "undoes": undoes}
+    async with a_worker(redis_url, order):
+        [job_id] = await enqueue(store, new_job("order", payload))
+        await ended(store, job_id)
+
+    page = await operator.text(f"/console/jobs/{job_id}")
+
+    assert re.findall(r"Attempt (\d) of 3 failed", page) == list(numbers)

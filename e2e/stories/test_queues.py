@@ -77,8 +77,9 @@ def test_the_jobs_of_one_customer_are_held_and_released(
 
     page.go_back()
     page.get_by_role("button", name="Run now…").click()
-    console.dialog.get_by_role("button", name="Run 30 jobs").click()
-    expect(page.get_by_role("row", name="Queued to run 30")).to_be_visible()
+    console.dialog.get_by_label("Run all").check()
+    console.dialog.get_by_role("button", name="Run", exact=True).click()
+    expect(page.get_by_role("row", name="Waiting or running 30")).to_be_visible()
     assert count(product, queue, JobState.READY) == 32
 
 

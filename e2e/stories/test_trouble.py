@@ -36,7 +36,7 @@ def start_worker(product, queues, **env):
 
 
 def test_provider_is_down_and_three_hundred_jobs_wait_to_retry(visit, site):
-    """The cause takes no click. The remedy takes two."""
+    """The cause takes no click. A pause comes first, and Run now starts with a trial."""
     outage = site.folder / "outage"
     outage.touch()
     console = visit(at=site)
@@ -54,9 +54,20 @@ def test_provider_is_down_and_three_hundred_jobs_wait_to_retry(visit, site):
         expect(page.locator("#main")).to_contain_text("300 jobs wait to retry", timeout=60_000)
         console.watch.check_widths()
 
+    incident.get_by_role("link", name="Pause queue…").click()
+    console.dialog.get_by_role("button", name="Pause", exact=True).click()
+    expect(incident).to_contain_text("The queue is paused.")
+
     outage.unlink()
+    page.get_by_role("link", name="Resume…").click()
+    console.dialog.get_by_role("button", name="Resume", exact=True).click()
+    expect(incident).not_to_contain_text("The queue is paused.")
+    incident.get_by_label("Actions for send_sms").click()
     incident.get_by_role("button", name="Run now…").click()
-    console.dialog.get_by_role("button", name="Run 300").click()
+    console.dialog.get_by_role("button", name="Run", exact=True).click()
+    expect(page.locator("#main")).to_contain_text("Test run: 10 completed")
+    page.get_by_role("link", name="Run the other 290…").click()
+    console.dialog.get_by_role("button", name="Run 290").click()
 
     eventually_sync(lambda: count(site, "sms", JobState.COMPLETED) == 300, within_s=60)
     console.go_to("Overview")
@@ -69,10 +80,10 @@ def test_worker_with_a_full_disk_is_named_and_quieted(visit, site):
     row_id = f"[id='worker-{worker_id(site, bad)}']"
 
     def both_have_run_jobs():
-        enqueue(site, "invoices", count=10, type=failing.render_invoice.name, payload={})
+        enqueue(site, "invoices", count=2, type=failing.render_invoice.name, payload={})
         return min(count(site, "invoices", state) for state in (JobState.DEAD, JobState.COMPLETED)) >= 30
 
-    eventually_sync(both_have_run_jobs, within_s=60, every_s=0.1)
+    eventually_sync(both_have_run_jobs, within_s=60, every_s=0.05)
     console = visit(at=site)
     page = console.page
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from leaseforge.features.bulk.model import (
-    REPLAY_ACTIONS,
+    RUN_ACTIONS,
     WATCHED_ACTIONS,
     BulkAction,
     BulkChange,
@@ -79,7 +79,7 @@ def default_pace(operation: BulkOperation) -> BulkPace | None:
     if operation.run:
         return BulkPace(request.rate_per_second, request.stop_at_failure_rate)
     rate = min(max(total // _TARGET_S, _MIN_RATE), _MAX_RATE)
-    if request.action in REPLAY_ACTIONS:
+    if request.action in RUN_ACTIONS:
         return BulkPace(rate, _STOP_AT, _trial_size(operation) if total > _trial_size(operation) else 0)
     return BulkPace(rate, request.stop_at_failure_rate)
 

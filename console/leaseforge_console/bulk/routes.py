@@ -16,8 +16,22 @@ from leaseforge.core.queries.error_groups import get_error_group
 from leaseforge.core.queries.jobs import Page
 from leaseforge.core.queries.restorable import DeletionPeriod, find_restorable
 from leaseforge.features.bulk.actions import check_request, get_operation, list_operations
-from leaseforge.features.bulk.model import REPLAY_ACTIONS, BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
-from leaseforge.features.bulk.results import count_results, count_trial_results, list_examples
+from leaseforge.features.bulk.model import (
+    REPLAY_ACTIONS,
+    RUN_ACTIONS,
+    BulkAction,
+    BulkChange,
+    BulkOperation,
+    BulkRequest,
+    BulkState,
+)
+from leaseforge.features.bulk.results import (
+    count_last_attempts,
+    count_results,
+    count_trial_results,
+    list_examples,
+    list_retrying,
+)
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem, TooManyOwnOperations
 from leaseforge.model.query import parse_query
@@ -31,6 +45,7 @@ from leaseforge_console.bulk import forms, views
 from leaseforge_console.bulk.views import OperationView
 from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import Ctx, RequestContext
+from leaseforge_console.filters import plural
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
@@ -73,7 +88,7 @@ async def _load_operation(store: Store, snapshot: Snapshot, operation_id: str, c
     if operation.order.action is BulkAction.DELETE and operation.started_at:
         period = DeletionPeriod(operation.id, operation.started_at, operation.ended_at or snapshot.now)
         return replace(view, can_undo=bool(await store.run(find_restorable(operation.queues, [period]))))
-    if operation.order.action not in REPLAY_ACTIONS:
+    if operation.order.action not in RUN_ACTIONS:
         return view
     key = ("results", operation.id, operation.state, operation.run)
     ttl_s = RESULTS_TTL_S if operation.counts.taken > len(operation.sample) else 0
@@ -282,10 +297,26 @@ async def _render_run(
         forms.count_to_type(operation),
         form,
         errors,
+        await _find_warnings(ctx.store, operation, snapshot),
     )
     return await ctx.render_dialog(
         "bulk/confirm_run.html", page, PageInfo(view.title, "operations"), snapshot, status=422 if errors else 200
     )
+
+
+async def _find_warnings(store: Store, operation: BulkOperation, snapshot: Snapshot) -> list[tuple[str, str]]:
+    """Returns the title and the text of each reason not to run these jobs now."""
+    warnings = []
+    if operation.order.action is BulkAction.PROMOTE:
+        jobs, is_complete = await store.run(list_retrying(operation))
+        if count := await store.run(count_last_attempts(jobs)):
+            title = f"{'' if is_complete else 'At least '}{plural(count, 'job is on its', 'jobs are on their')}"
+            warnings.append((f"{title} last attempt.", "A job that fails its last attempt is dead."))
+    paused = [queue.name for queue in snapshot.queues if queue.paused and queue.name in operation.queues]
+    if paused and operation.order.action in RUN_ACTIONS:
+        title = f"{paused[0]} is paused." if len(paused) == 1 else f"{len(paused):,} queues are paused."
+        warnings.append((title, "Jobs start after the pause, so the stop rule cannot see them fail."))
+    return warnings
 
 
 @post("/operations/{operation_id:str}/pause", **performs(catalog.BULK_PAUSE))

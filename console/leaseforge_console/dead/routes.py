@@ -8,7 +8,7 @@ from litestar.params import FromQuery
 from leaseforge.core.queries.error_groups import read_largest_groups
 from leaseforge.core.queries.jobs import Page
 from leaseforge.features.bulk.actions import list_operations
-from leaseforge.features.bulk.model import BulkState
+from leaseforge.features.bulk.model import REPLAY_ACTIONS, BulkState
 from leaseforge.model.jobs import ErrorGroup
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
@@ -34,7 +34,8 @@ _Data = tuple[Page[ErrorGroup], list[OperationView]]
 async def _load(store: Store, _snapshot: Snapshot, queue: str | None) -> _Data:
     groups = await store.run(read_largest_groups(queue, limit=MAX_GROUPS))
     paused = await store.run(list_operations([BulkState.PAUSED]))
-    trials = [each for each in paused.items if OperationView(each).is_trial_over][:MAX_TRIALS]
+    retries = [each for each in paused.items if each.order.action in REPLAY_ACTIONS]
+    trials = [each for each in retries if OperationView(each).is_trial_over][:MAX_TRIALS]
     return groups, [await read_results(store, each) for each in trials]
 
 

@@ -10,6 +10,7 @@ from litestar.params import FromPath
 from msgspec import Struct, field
 
 from leaseforge.core.queries.jobs import get_job
+from leaseforge.features.bulk.results import count_last_attempts
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.jobs import Job, JobState, ResultCode
 from leaseforge_api.action_access import confirms, performs
@@ -155,6 +156,7 @@ async def confirm_action(ctx: RequestContext, job: Job, verb: str, notice: str =
     is_still_running = verb in ("requeue", "retry", "promote") and find_unstopped(job, await ctx.snapshot())
     name = "Retry" if verb == "requeue" else verb.capitalize()
     page = {"job": job, "verb": verb, "notice": notice, "is_still_running": is_still_running}
+    page["is_last_attempt"] = verb == "promote" and await ctx.store.run(count_last_attempts([job]))
     return await ctx.render_dialog("job_detail/confirm.html", page, PageInfo(f"{name} job", "jobs"))
 
 

@@ -4,8 +4,10 @@ from typing import Any
 
 import pytest
 
+from leaseforge import task
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.bulk.actions import create_operation, get_operation, list_operations
 from leaseforge.features.bulk.model import BulkOperation
@@ -20,6 +22,7 @@ from tests.console.browsing import Visitor, hidden_fields, words
 from tests.support.bulk_rounds import TOMORROW, order
 from tests.support.raw_client import raw_client
 from tests.support.waiting import eventually
+from tests.worker.workers import a_worker, counts, enqueue, many
 
 OPERATIONS = "/console/operations"
 AUDIT = "/console/audit"
@@ -374,3 +377,42 @@ async def test_an_operation_with_a_time_that_is_no_longer_valid_opens(operator, 
     answers = [await operator.get(page) for page in ("/console/operations", path, f"{path}/run")]
 
     assert [answer.status_code for answer in answers] == [200] * 3
+
+
+@task(name="text", max_attempts=2, retry_delay=3600)
+async def text_while_down() -> None:
+    raise ConnectionError("the provider is down")
+
+
+async def test_run_now_in_an_outage_warns_of_last_attempts_and_tries_ten_first(operator, store, redis_url):
+    async def has_counts(**expected):
+        return await counts(store) == expected
+
+    async with a_worker(redis_url, text_while_down):
+        [job_id, *_] = await enqueue(store, *many("text", 40, {}))
+        await eventually(lambda: has_counts(retrying=40))
+        assert "Run now…" in await operator.text(f"/console/jobs/{job_id}")
+        assert "This is its last attempt." in await operator.text(f"/console/jobs/{job_id}/promote")
+        path = await prepare(operator, action="promote", q="state:retrying")
+        dialog = (await operator.get(f"{path}/run")).text
+        assert re.search("40 jobs are on their last attempt.*Stops if more than 20% fail", words(dialog))
+        assert re.search(r'value="trial"\s+checked', dialog)
+
+        await operator.submit(f"{path}/run", how="trial", rate="1000")
+        await eventually(lambda: text_with(operator, path, "Test run: 10 failed, 30 left."))
+        assert await has_counts(retrying=30, dead=10)
+        assert "30 jobs are on their last attempt" in await operator.text(f"{path}/run")
+
+        await run(operator, store, path)
+        assert "Done, with failures" in await operator.text(path)
+
+
+async def test_run_now_counts_by_the_limit_of_each_job_and_warns_of_a_pause(operator, store):
+    for limit in (0, 2, 3):
+        await enqueue(store, new_job("echo", max_attempts=limit))
+        await settle(store, await claim_next(store, "default"), Outcome.FAIL, error_kind="Down", delay_ms=3_600_000)
+    await store.run(pause_queue("default"))
+
+    dialog = await operator.text(f"{await prepare(operator, action='promote', q='queue:default')}/run")
+
+    assert re.search("1 job is on its last attempt.*default is paused", dialog)

@@ -50,16 +50,17 @@ async def test_closed_incident_is_in_the_history(viewer: Visitor, store: Store) 
     assert "echo failed" in live_regions((await viewer.get("/console/incidents?state=closed")).text)["incidents"]
 
 
-async def test_late_schedule_offers_run_now(
-    operator: Visitor, viewer: Visitor, store: Store, redis_url: str, app: Litestar
+async def test_late_schedule_does_not_offer_a_second_run(
+    operator: Visitor, store: Store, redis_url: str, app: Litestar
 ) -> None:
     await store.run(save_schedule("digest/acme", new_job("echo"), Schedule("0 3 * * *")))
     with raw_client(redis_url) as raw:
         raw.zadd(queue_key("default", "schedules"), {"digest/acme": 1000})
     app.state.live.refresh()
 
-    assert 'action="/console/schedules/digest%2Facme/run?queue=default"' in (await operator.get("/console")).text
-    assert "Run now" not in (await viewer.get("/console")).text
+    page = await operator.text("/console")
+
+    assert ("Open schedule" in page, "Run now" in page) == (True, False)
 
 
 async def test_critical_incident_is_listed_above_a_newer_warning(viewer, store):
@@ -75,7 +76,7 @@ async def test_critical_incident_is_listed_above_a_newer_warning(viewer, store):
 
 
 @pytest.mark.parametrize("path", ["/", "/incidents", "/queues/pay"])
-async def test_every_page_of_a_failing_type_has_its_error_its_count_and_run_now(operator, viewer, store, app, path):
+async def test_every_page_of_a_failing_type_has_its_error_its_count_and_pause(operator, viewer, store, app, path):
     await run_jobs(store, 30, **DOWN)
     await evaluate_incidents(store)
     app.state.live.refresh()
@@ -83,10 +84,10 @@ async def test_every_page_of_a_failing_type_has_its_error_its_count_and_run_now(
     page = await operator.text(f"/console{path}")
 
     count = "Retrying 30" if path == "/queues/pay" else "30 jobs wait to retry"
-    for text in ("charge is failing", "ConnectionError: no route to the provider", count, "Run now…"):
+    for text in ("charge is failing", "ConnectionError: no route to the provider", count, "Pause queue…"):
         assert text in page
     assert "No waiting jobs" not in page
-    assert "Run now" not in await viewer.text(f"/console{path}")
+    assert "Pause queue" not in await viewer.text(f"/console{path}")
     queues = (await viewer.get("/console/queues")).text
     assert "charge is failing" in queues
     assert 'data-label="Retrying">30<' in queues

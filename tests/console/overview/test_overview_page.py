@@ -1,6 +1,8 @@
 """The overview page, the bell and the counts in the sidebar."""
 
+import re
 from dataclasses import replace
+from html import unescape
 from unittest.mock import Mock
 
 import pytest
@@ -8,6 +10,7 @@ import pytest
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.queues import PausedKey
 from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.features.statistics.history import WEEK_S
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
@@ -159,3 +162,15 @@ async def test_expired_jobs_are_still_counted_after_they_are_marked_as_known(ope
     assert "Most echo jobs expire" not in await operator.text("/console")
     assert "Running normally sms 25 jobs expired in the last hour" in await operator.text("/console/queues")
     assert "Marked as known by operator. Known" in await operator.text("/console/incidents")
+
+
+async def test_queues_that_were_paused_together_share_a_row(operator, store):
+    for queue, reason in (("mail", "upgrade"), ("pay", "upgrade"), ("sms", "upgrade"), ("exports", "legal hold")):
+        await store.run(enqueue_job(new_job("echo", queue=queue)))
+        await store.run(pause_queue(queue, user="lena", reason=reason))
+
+    page = (await operator.get("/console")).text
+
+    assert re.findall(r"(\w+ is|\d queues are) paused", words(page)) == ["3 queues are", "exports is"]
+    [dialog] = re.findall(r'href="(/console/selected-queues[^"]+)', page)
+    assert "upgrade" in await operator.text(unescape(dialog))

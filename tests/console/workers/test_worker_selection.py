@@ -9,6 +9,9 @@ from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.features.workers.model import RecentAttempts, TypeAttempts, WorkerState
 from leaseforge.features.workers.registration import register_worker
 from leaseforge_console.filters import NOTHING
+from leaseforge_control.incidents.model import Incident, Suspect
+from leaseforge_control.incidents.rules import SEE_WORKERS
+from leaseforge_control.incidents.store import sync_incidents
 from tests.api.support import worker_report
 from tests.console.browsing import words
 
@@ -73,6 +76,9 @@ async def test_an_end_in_the_past_quiets_nobody(operator, store):
 
 
 async def test_rows_show_recent_attempts_and_mark_the_worker_that_fails(operator, viewer, store):
+    suspect = Suspect("x:1", ("x1",), 60, 60)
+    named = Incident("type_failing", "", "", SEE_WORKERS, queue="default", subject="echo", suspect=suspect)
+    await store.run(sync_incidents([named], datetime.now(UTC)))
     await report(store, "x1", attempts=RecentAttempts(0, 60, (TypeAttempts("default", "echo", 0, 60),)))
     await report(store, "y1", attempts=RecentAttempts(1204, 0, (TypeAttempts("default", "echo", 1204, 0),)))
     await report(store, "z1", attempts=None)

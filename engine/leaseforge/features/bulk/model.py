@@ -45,7 +45,9 @@ ACTION_STATES: Mapping[BulkAction, tuple[JobState, ...]] = {
 
 REPLAY_ACTIONS = (BulkAction.RETRY, BulkAction.REQUEUE)
 """Actions that run jobs again."""
-WATCHED_ACTIONS = (*REPLAY_ACTIONS, BulkAction.PROMOTE, BulkAction.MOVE, BulkAction.REPRIORITISE)
+RUN_ACTIONS = (*REPLAY_ACTIONS, BulkAction.PROMOTE)
+"""Actions that make jobs ready. The console offers a trial, and shows how the jobs end."""
+WATCHED_ACTIONS = (*RUN_ACTIONS, BulkAction.MOVE, BulkAction.REPRIORITISE)
 """Actions that can stop when too many of their jobs fail."""
 TRIAL_PER_ERROR = 5
 """An operation starts with this many jobs of each error in each queue."""

@@ -1,12 +1,15 @@
-"""Reads the jobs of an operation: examples, and the current states of those that it has run again."""
+"""Reads the jobs of an operation: examples, their attempts, and the current states of those that it has run."""
 
 from collections import Counter
+from collections.abc import Sequence
 
 from leaseforge.core.queries.jobs import job_call
 from leaseforge.features.bulk.model import BulkOperation
 from leaseforge.features.search.counts import count_jobs
+from leaseforge.features.search.find import read_matches, scan_jobs
 from leaseforge.features.search.scanner import SetScanner
 from leaseforge.features.search.sets import choose_sets
+from leaseforge.features.workers.task_info import has_one_attempt_left, task_defaults_call
 from leaseforge.model import limits
 from leaseforge.model.jobs import ENDED, Job, JobState
 from leaseforge.model.query import JobQuery
@@ -14,6 +17,7 @@ from leaseforge.store.call import Pipeline, Plan
 
 MAX_READ = 20_000
 """Records that one count reads in each state."""
+MAX_CHECKED_RETRIES = 1000
 _STATES = (JobState.DEAD, JobState.COMPLETED, JobState.RUNNING, JobState.RETRYING, JobState.READY, JobState.SCHEDULED)
 
 
@@ -21,6 +25,27 @@ def list_examples(operation: BulkOperation) -> Plan[list[Job]]:
     """Returns the first jobs that their search fields or tags tell apart."""
     jobs = yield from Pipeline([job_call(job.queue, job.id, content=False) for job in operation.sample])
     return list({job.search or job.tags: job for job in jobs if job and (job.search or job.tags)}.values())
+
+
+def list_retrying(operation: BulkOperation) -> Plan[tuple[list[Job], bool]]:
+    """Returns up to 1,000 retrying jobs that the operation has yet to change, and whether these are all."""
+    if JobState.RETRYING not in operation.order.states:
+        return [], True
+    query = operation.order.query.narrow(state=JobState.RETRYING)
+    scan = yield from scan_jobs(query, cursor=None, limit=MAX_CHECKED_RETRIES)
+    jobs: list[Job] = []
+    for start in range(0, len(scan.matches), limits.CHUNK):
+        jobs += yield from read_matches(scan.matches[start : start + limits.CHUNK], scan.selection.matcher)
+    counted_at = operation.created_at
+    unchanged = [job for job in jobs if not (job.started_at and counted_at and job.started_at > counted_at)]
+    return unchanged, scan.next is None
+
+
+def count_last_attempts(jobs: Sequence[Job]) -> Plan[int]:
+    """Counts the jobs that die if their next attempt fails. Leaves out those whose limit no worker has published."""
+    types = list({job.type for job in jobs})
+    defaults = dict(zip(types, (yield from Pipeline([task_defaults_call(name) for name in types])), strict=True))
+    return sum(has_one_attempt_left(job, defaults[job.type]) for job in jobs)
 
 
 def count_results(operation: BulkOperation) -> Plan[Counter[JobState]]:

@@ -14,7 +14,7 @@ import msgspec
 from leaseforge.features.workers.model import WorkerState
 from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model import limits
-from leaseforge.model.jobs import Options
+from leaseforge.model.jobs import Job, JobState, Options
 from leaseforge.model.keys import (
     PAYLOAD_SCHEMAS,
     PAYLOAD_SCHEMAS_PUBLISHED,
@@ -25,7 +25,7 @@ from leaseforge.model.keys import (
     TASK_DEFAULTS_PUBLISHED,
     system_key,
 )
-from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge.model.retry_policy import RetryPolicy, is_last_attempt
 from leaseforge.store.call import Call, Plan, read_key_call, script_call
 
 Signatures = Mapping[str, Sequence[str]]
@@ -75,6 +75,12 @@ def task_defaults_call(job_type: str) -> Call[RetryPolicy | None]:
         job_type,
         read=lambda raw: RetryPolicy().with_options(Options.decode(raw)) if raw else None,
     )
+
+
+def has_one_attempt_left(job: Job, defaults: RetryPolicy | None) -> bool:
+    """Returns whether a job waits for its last retry. False if its limit is unknown."""
+    limit = (defaults.with_options(job.options) if defaults else job.options).max_attempts
+    return job.state is JobState.RETRYING and is_last_attempt(limit or 0, job.failures)
 
 
 def digest_signatures(signatures: Signatures) -> str:

@@ -79,7 +79,7 @@ def test_the_jobs_of_one_customer_are_held_and_released(
     page.get_by_role("button", name="Run now…").click()
     console.dialog.get_by_label("Run all").check()
     console.dialog.get_by_role("button", name="Run", exact=True).click()
-    expect(page.get_by_role("row", name="Waiting or running 30")).to_be_visible()
+    expect(page.get_by_role("row", name="Not finished 30")).to_be_visible()
     assert count(product, queue, JobState.READY) == 32
 
 

@@ -94,7 +94,7 @@ async def test_ten_are_retried_first_and_the_result_counts_every_job(operator: V
         assert (await wait_for(store, path, "paused")).counts.done == 10
     await settle(store, await claim_next(store, "billing"), Outcome.COMPLETE)
     await settle(store, await claim_next(store, "billing"), Outcome.FAIL, error_kind="E", max_attempts=1)
-    assert "1 completed, 1 dead again, 8 waiting or running, 13 left." in await operator.text("/console/failed")
+    assert "1 completed, 1 failed again, 8 not finished, 13 left." in await operator.text("/console/failed")
     await run(operator, store, path, reason="provider is back")
 
     text = await operator.text(path)
@@ -151,7 +151,7 @@ async def test_trial_tries_and_reports_each_error_of_each_queue(operator: Visito
     assert [(await states(store, ids)).count("dead") for ids in (first, second, third)] == [7, 2, 0]
     for page in (path, "/console/failed"):
         text = await operator.text(page)
-        assert "OSError: no (echo): 5 waiting or running TimeoutError: no (echo): 1 completed, 1 waiting" in text
+        assert "OSError: no (echo): 5 not finished TimeoutError: no (echo): 1 completed, 1 not finished" in text
     assert (await run(operator, store, path)).counts.done == 21
 
 

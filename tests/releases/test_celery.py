@@ -4,6 +4,7 @@ import pytest
 
 from leaseforge import Client
 from leaseforge.celery.exceptions import TaskRevokedError
+from leaseforge.client.default import redirect_to
 from tests.releases.celery_app import ARGUMENTS, app
 from tests.releases.dumps import RELEASES
 from tests.support.leaseforge_processes import start_worker
@@ -12,12 +13,12 @@ WITH_CELERY = [release for release in RELEASES if "celery-waiting" in release.fa
 
 
 @pytest.mark.parametrize("release", WITH_CELERY, ids=lambda release: release.commit)
-def test_stored_celery_jobs_continue(release, redis_url, processes, monkeypatch):
+def test_stored_celery_jobs_continue(release, redis_url, processes):
     release.load(redis_url)
-    monkeypatch.setenv("LEASEFORGE_REDIS_URL", redis_url)
 
     def get(name):
-        return app.AsyncResult(release.facts["jobs"][f"celery-{name}"]).get(timeout=60)
+        with redirect_to(redis_url):
+            return app.AsyncResult(release.facts["jobs"][f"celery-{name}"]).get(timeout=60)
 
     start_worker(processes, redis_url, "tests.releases.celery_app", "--queues", "celery,celery-idle")
 

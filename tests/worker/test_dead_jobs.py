@@ -235,6 +235,18 @@ def test_a_dead_job_is_reported_although_the_first_reply_was_lost():
     assert recorder.metrics.attempts.of(job.claim.queue, job.claim.type).error == 1
 
 
+@pytest.mark.parametrize(("recoveries", "events"), [(MAX_RECOVERIES - 1, []), (MAX_RECOVERIES, ["job_dead"])])
+def test_the_last_crash_is_reported_although_the_first_reply_was_lost(recoveries, events):
+    job = claimed_job(Clock(), claimed("log_in", recoveries=recoveries))
+    job.settlement = Settlement(job.claim.id, job.claim.token, Outcome.CRASH, error_kind="SIGKILL")
+    recorder = JobRecorder(Monitor())
+
+    with capture_logs() as logs, closing(recorder.dead_jobs):
+        recorder.settled([job], [job.settlement], exchanged(states=[None], settled=[ResultCode.ALREADY_DONE]))
+
+    assert [line["event"] for line in logs] == events
+
+
 async def claim_for_the_last_time(store, *, lease_ms):
     """Returns the id of a running job that becomes poison when its lease ends."""
     [job_id] = await enqueue(store, new_job("kills"))

@@ -101,7 +101,7 @@ class JobRunner:
         self._monitor = monitor
         self._metrics = monitor.metrics
         lines = JobLines(settings, tasks) if settings.log_format == "dev" else None
-        self.recorder = JobRecorder(monitor, log_tracebacks=settings.log_tracebacks, lines=lines)
+        self.recorder = JobRecorder(monitor, log_tracebacks=settings.log_tracebacks, lines=lines, tasks=tasks)
 
     @property
     def unsettled(self) -> int:

@@ -52,6 +52,13 @@ def with_connections(function: Callable[..., T]) -> Callable[..., T]:
     return run
 
 
+def close_broken_connections() -> None:
+    """Closes the connections of this thread that the database has ended. It costs one query for each open one."""
+    for connection in sys.modules["django.db"].connections.all(initialized_only=True) if has_database() else ():
+        if connection.connection is not None and not connection.in_atomic_block and not connection.is_usable():
+            connection.close()
+
+
 def with_async_connections(function: Callable[..., Awaitable[T]]) -> Callable[..., Awaitable[T]]:
     """Wraps a coroutine function. Like an ASGI request, each call has its own thread for the ORM."""
     if not has_database():

@@ -3,9 +3,10 @@
 import logging
 import threading
 import traceback
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from contextvars import Context
+from functools import partial
 from queue import SimpleQueue
 
 from leaseforge.core.transitions.worker import Settlement
@@ -22,7 +23,7 @@ CLOSE_S = 2.0
 """Time for the last reports when the worker stops, and again for Sentry to send them."""
 
 _Raised = BaseException | list[ErrorCopy] | None
-_Report = tuple[Context, Mapping[str, str], Settlement, _Raised]
+_Report = Callable[[], None]
 
 
 class DeadJobReporter:
@@ -47,10 +48,15 @@ class DeadJobReporter:
         """Queues a report if Sentry or a log handler of the program would get it."""
         # The second logger has the event `job_dead` if the program passes structlog's lines to Python's logging.
         sentry.ignore_loggers(DEAD_JOBS_LOGGER, "leaseforge_worker.claiming.recorder")
-        if not (sentry.is_active() or _is_logged()) or self._reports.qsize() >= MAX_WAITING:
+        if sentry.is_active() or _is_logged():
+            self.submit(partial(_send, fields, settlement, raised), variables)
+
+    def submit(self, report: _Report, variables: Context | None = None) -> None:
+        """Queues a function that reports a dead job."""
+        if self._reports.qsize() >= MAX_WAITING:
             return
         variables = self._variables.create(None) if variables is None else variables.copy()
-        self._reports.put((variables, fields, settlement, raised))
+        self._reports.put(partial(variables.run, report))
         with self._lock, suppress(RuntimeError):  # if the system refuses a thread, the next report tries again
             if self._thread is None:
                 thread = threading.Thread(target=self._run, name="dead-jobs", daemon=True)
@@ -67,7 +73,7 @@ class DeadJobReporter:
     def _run(self) -> None:
         while (report := self._reports.get()) is not None:
             try:
-                report[0].run(_send, *report[1:])
+                report()
             except Exception:  # a log handler or filter of the program failed
                 traceback.print_exc(limit=-3)
             del report  # frees the task's variables while waiting

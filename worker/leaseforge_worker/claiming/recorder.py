@@ -1,6 +1,7 @@
 """Counts, logs and traces claims and settlements."""
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 import structlog
@@ -8,9 +9,11 @@ import structlog
 from leaseforge.core.transitions.worker import ExchangeResult, Outcome, PoisonJob, Settlement
 from leaseforge.model.decoding import TracedTransition
 from leaseforge.model.jobs import JobState, ResultCode
-from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
+from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_RECOVERIES, MAX_TRACEBACK_BYTES
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.observability import log_events
+from leaseforge.tasks.django_connections import with_connections
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.dead_jobs import DeadJobReporter
 from leaseforge_worker.claiming.job_lines import JobLines
 from leaseforge_worker.jobs.job import ClaimedJob
@@ -30,7 +33,15 @@ _DEBUG_EVENTS = {
 class JobRecorder:
     """Writes the metrics, log lines and traces of claimed and settled jobs. `lines` replace the events of failures."""
 
-    def __init__(self, monitor: Monitor, *, log_tracebacks: bool = False, lines: JobLines | None = None) -> None:
+    def __init__(
+        self,
+        monitor: Monitor,
+        *,
+        log_tracebacks: bool = False,
+        lines: JobLines | None = None,
+        tasks: Registry | None = None,
+    ) -> None:
+        self._tasks = tasks or Registry()
         self._lines = lines
         self.metrics = monitor.metrics
         self.dead_jobs = DeadJobReporter()
@@ -88,7 +99,7 @@ class JobRecorder:
             elif code is ResultCode.FENCED:
                 self.metrics.fenced += 1
                 log.warning(log_events.JOB_FENCED, at="settle", **job.log_fields)
-            elif job.may_end_dead and settlement.outcome is Outcome.FAIL and not settlement.is_free_retry:
+            elif _leaves_no_retry(job, settlement):
                 self._report_end(job, settlement, JobState.DEAD)  # the first reply, which had the state, was lost
             job.error = job.variables = None  # they refer to the job
 
@@ -96,6 +107,9 @@ class JobRecorder:
         has_failed = settlement.error_kind and settlement.outcome is not Outcome.SNOOZE
         if has_failed and state is JobState.DEAD and not settlement.is_expected:
             self.dead_jobs.report(job.log_fields, settlement, job.error, job.variables)
+            if settlement.outcome is Outcome.CRASH and (task := self._tasks.get(job.claim.type)) and task.report_crash:
+                report = with_connections(task.report_crash)
+                self.dead_jobs.submit(partial(report, job.claim.id, job.claim.payload, settlement.error_message))
         if self._lines is not None:
             duration_s = job.ended_at - job.started_at if job.ended_at else None
             self._lines.print(job.claim.type, settlement, state, duration_s)
@@ -119,6 +133,12 @@ class JobRecorder:
             log.warning(log_events.JOB_FAILED, **log_fields)
         elif state is not JobState.CANCELLED:
             log.warning(log_events.JOB_FAILED, delay_ms=settlement.delay_ms, **log_fields)
+
+
+def _leaves_no_retry(job: ClaimedJob, settlement: Settlement) -> bool:
+    if settlement.outcome is Outcome.CRASH:
+        return job.claim.recoveries >= MAX_RECOVERIES
+    return job.may_end_dead and settlement.outcome is Outcome.FAIL and not settlement.is_free_retry
 
 
 def _log_end(job: ClaimedJob, settlement: Settlement, state: JobState) -> None:

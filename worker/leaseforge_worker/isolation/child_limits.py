@@ -1,11 +1,17 @@
-"""Memory and CPU limits for one attempt in a child process."""
+"""Memory and CPU limits for one attempt in a child process, and the limits at which that process is replaced."""
 
 import math
 import resource
+import sys
 import time
 from pathlib import Path
 
+import structlog
+
+from leaseforge.observability import log_events
 from leaseforge.tasks.isolation import Isolation
+
+log = structlog.get_logger()
 
 _MIB = 1024 * 1024
 _STATM = Path("/proc/self/statm")
@@ -42,14 +48,23 @@ class Limits:
         resource.setrlimit(kind, (min(limits), hard))
 
 
-class MemoryGrowth:
-    """Measures the memory that attempts have left behind in this process."""
+class ProcessUsage:
+    """Counts the attempts of this process, and measures the memory that they leave behind. 0 means no limit."""
 
-    def __init__(self) -> None:
+    def __init__(self, max_attempts: int, max_rss_bytes: int) -> None:
+        self._max_attempts = max_attempts
+        self._max_rss_bytes = max_rss_bytes
+        self._attempts = 0
         self._size_at_start = address_space()
 
-    def exceeds(self, isolation: Isolation) -> bool:
-        """Returns whether the process has grown by more than the memory limit of one attempt."""
+    def count_attempt(self, isolation: Isolation) -> bool:
+        """Returns whether the process has reached a limit, or has grown by more than one attempt may use."""
+        self._attempts += 1
+        if self._max_rss_bytes and (used := rss_bytes()) > self._max_rss_bytes:
+            log.warning(log_events.CHILD_RECYCLED, used_kib=used // 1024, limit_kib=self._max_rss_bytes // 1024)
+            return True
+        if 0 < self._max_attempts <= self._attempts:
+            return True
         return isolation.memory_mb is not None and address_space() - self._size_at_start > isolation.memory_mb * _MIB
 
 
@@ -59,3 +74,13 @@ def address_space() -> int:
         return int(_STATM.read_text().split()[0]) * resource.getpagesize()
     except OSError:
         return 0
+
+
+def rss_bytes() -> int:
+    """Resident memory of this process in bytes. On systems that report only the peak, the peak."""
+    try:
+        pages = int(_STATM.read_text("ascii").split()[1])
+        return pages * resource.getpagesize()
+    except (OSError, ValueError, IndexError):
+        peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+        return peak if sys.platform == "darwin" else peak * 1024

@@ -1,6 +1,7 @@
 """The child processes that run isolated tasks."""
 
 import asyncio
+import signal
 import time
 from collections.abc import Callable
 from queue import Empty, SimpleQueue
@@ -101,7 +102,12 @@ class ChildPool:
     ) -> None:
         """`is_tracing`: child processes record traces. Raises TaskError for a task that they cannot import."""
         self._begin = Begin(
-            tasks.task_references(), *configured_logging(), is_tracing, tasks.redis_url, tuple(tasks.setup_modules)
+            tasks.task_references(),
+            *configured_logging(),
+            is_tracing,
+            tasks.redis_url,
+            tuple(tasks.setup_modules),
+            tasks.child_limits,
         )
         self._exit_s = SHUTDOWN_S if tasks.app.lifespan or tasks.sources else _END_S
         self._keeps_one = bool(self._begin.tasks) and (
@@ -158,8 +164,11 @@ class ChildPool:
         return True
 
     def interrupt(self, job: ClaimedJob, reason: Stop) -> None:
-        """Raises Interrupted in the handler."""
-        self._busy[job].send(InterruptRun(reason))
+        """Raises Interrupted in the handler, or sends SIGTERM."""
+        child = self._busy[job]
+        child.send(InterruptRun(reason))
+        if child.isolation.gets_sigterm and child.process is not None:
+            child.process.send_signal(signal.SIGTERM)
 
     def format_stack(self, job: ClaimedJob) -> str:
         """Asks the child process of a job for its stack, and waits for it. Call it from another thread."""

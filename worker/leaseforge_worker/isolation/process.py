@@ -117,13 +117,15 @@ class TaskProcess(asyncio.Protocol):
             if not self._reaped:
                 self._kill_group()
 
+    def send_signal(self, number: int) -> None:
+        """Sends a signal to the process alone, unless it has ended. Callable from any thread."""
+        with self._signals, contextlib.suppress(ProcessLookupError):
+            if not self._reaped:
+                os.kill(self.pid, number)
+
     def dump_stack(self) -> str:
         """Returns the stack of the main thread even while it holds the GIL, or ''. Blocks: not for the event loop."""
-        with self._signals:
-            if self._reaped:
-                return ""
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(self.pid, DUMP_SIGNAL)
+        self.send_signal(DUMP_SIGNAL)
         time.sleep(_DUMP_S)
         with self._signals:
             if self._reaped:

@@ -24,9 +24,9 @@ from leaseforge.model.errors import StoreError, StoreUnavailable
 from leaseforge.observability import log_events
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.tasks.registry import Registry
+from leaseforge_worker.isolation.child_limits import rss_bytes
 from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.monitoring.monitor import Monitor
-from leaseforge_worker.running.recycling import rss_bytes
 from leaseforge_worker.settings import WorkerSettings
 
 log = structlog.get_logger()

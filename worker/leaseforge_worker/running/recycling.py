@@ -3,17 +3,14 @@
 The old process finishes its running jobs beside its replacement, and the two share one set of slots.
 """
 
-import os
-import resource
-import sys
 import time
 from collections.abc import Callable
-from pathlib import Path
 
 import msgspec
 import structlog
 
 from leaseforge.observability import log_events
+from leaseforge_worker.isolation.child_limits import rss_bytes
 from leaseforge_worker.running.slots import Slots
 
 log = structlog.get_logger()
@@ -85,13 +82,3 @@ class Recycler:
             self._recycle(self._reason)
         else:
             self._slots.resize(self._slot_count - busy_slots)
-
-
-def rss_bytes() -> int:
-    """Resident memory of this process in bytes. On systems that report only the peak, the peak."""
-    try:
-        pages = int(Path("/proc/self/statm").read_text("ascii").split()[1])
-        return pages * os.sysconf("SC_PAGE_SIZE")
-    except (OSError, ValueError, IndexError):
-        peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-        return peak if sys.platform == "darwin" else peak * 1024

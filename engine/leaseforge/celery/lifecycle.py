@@ -2,9 +2,8 @@
 
 import logging
 import os
-import socket
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import cache
 from importlib import import_module
@@ -13,6 +12,7 @@ from types import ModuleType, SimpleNamespace
 from typing import TYPE_CHECKING
 
 from leaseforge.celery import signals
+from leaseforge.celery.request import worker_name
 from leaseforge.celery.settings import logger
 from leaseforge.celery.utils.log import adopt_task_loggers
 
@@ -75,7 +75,7 @@ def send_setup_logging() -> None:
 
 def handle_event(app: "Celery", event: str) -> None:
     """Sends the signals for an event of `TaskSource`."""
-    worker = SimpleNamespace(app=app, hostname=f"celery@{socket.gethostname()}")
+    worker = SimpleNamespace(app=app, hostname=worker_name())
     uses_threads = not app.conf.is_prefork or any(not task.caller.is_isolated for task in app.tasks.values())
     if event == "start":
         _warn(app)
@@ -125,6 +125,22 @@ def _warn(app: "Celery") -> None:
             "these tasks belong to Celery itself, so their calls go to its broker and this worker does not run them: "
             "%s. Import leaseforge.celery in their modules, or replace their packages",
             ", ".join(names),
+        )
+
+
+def warn_of_imported_queues(given: Sequence["Celery"], default_queues: Sequence[str]) -> None:
+    """Warns of the queues that a worker serves only for applications that it was not given."""
+    own: set[str] = set()
+    imported: set[str] = set()
+    for app in given:
+        own.update(app.load_queues())
+        for task in list(app.tasks.values()):
+            (own if task.app in given else imported).add(task.leaseforge_task.queue)
+    if queues := sorted(imported.intersection(default_queues) - own):
+        logger.warning(
+            "this worker also serves the queues of applications that it only imports: %s. "
+            "Choose its queues with --queues",
+            ", ".join(queues),
         )
 
 

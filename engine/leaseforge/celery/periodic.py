@@ -76,6 +76,6 @@ def _translate_entry(app: "Celery", name: str, entry: Mapping[str, Any]) -> tupl
         queue = app.route_call(entry["task"], entry.get("args"), entry.get("kwargs"), options)["queue"]
         job = leaseforge.named_job(_BEAT_TASK, {"name": name}, queue=queue)
     else:
-        job = app.create_job(entry["task"], entry.get("args"), entry.get("kwargs"), options)
+        job = app.create_job(entry["task"], entry.get("args"), entry.get("kwargs"), options, is_repeatable=False)
     job.expires_ms = expires_ms
     return job, to_schedule(entry["schedule"], app.conf.timezone or "UTC")

@@ -1,12 +1,12 @@
 """Describes a call as Celery's message, for the receivers of `before_task_publish` and `after_task_publish`."""
 
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from leaseforge.celery import signals
-from leaseforge.celery.options import to_time
+from leaseforge.celery.options import ADDED_KWARGS, to_time
 
 
 def has_receivers(name: str) -> bool:
@@ -45,12 +45,17 @@ class Message:
         }
         self._fields: dict[str, Any] = {
             "headers": self._standard | dict(options.get("headers") or {}),
-            "body": (args, kwargs, dict.fromkeys(("callbacks", "errbacks", "chain", "chord"))),
+            "body": (args, dict(kwargs), dict.fromkeys(("callbacks", "errbacks", "chain", "chord"))),
             "exchange": "",
         }
 
-    def send_before(self, queue: str) -> None:
-        """Puts the headers that receivers add into the options. They may also change the arguments in place."""
+    def send_before(self, queue: str, takes_keyword: Callable[[str], bool] = lambda _name: True) -> dict[str, Any]:
+        """Returns the keyword arguments, with the changes of the receivers.
+
+        The options get the headers that they add, and the added keywords that the task does not take.
+        """
+        _, kwargs, _ = self._fields["body"]
+        passed = set(kwargs)
         self._fields["routing_key"] = queue
         properties = {"correlation_id": self._standard["id"], "priority": self._options.get("priority")}
         signals.before_task_publish.send(
@@ -63,6 +68,9 @@ class Message:
             if name in given or name not in self._standard
         }
         self._options["headers"] = headers or None
+        added = {name: value for name, value in kwargs.items() if name not in passed and not takes_keyword(name)}
+        self._options[ADDED_KWARGS] = added or None
+        return {name: value for name, value in kwargs.items() if name not in added}
 
     def send_after(self) -> None:
         """Tells the receivers that the call is made."""

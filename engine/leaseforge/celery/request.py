@@ -58,6 +58,11 @@ class Request:
         return f"<Request: {self.task}[{self.id}]>"
 
 
+def worker_name() -> str:
+    """Returns the default name of a Celery worker."""
+    return f"celery@{socket.gethostname()}"
+
+
 def describe_job(ctx: Context, meta: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the fields of a request for the running job. `meta` is its `$leaseforge`, `given` comes from `apply`."""
     job = ctx.job
@@ -80,7 +85,7 @@ def describe_job(ctx: Context, meta: Mapping[str, Any], given: Mapping[str, Any]
         "called_directly": False,
         "is_eager": ctx.is_eager,
         "headers": headers,
-        "hostname": socket.gethostname(),
+        "hostname": socket.gethostname() if ctx.is_eager else worker_name(),
         "eta": eta and eta.isoformat(),
         "expires": meta.get("expires"),
         "parent_id": meta.get("parent_id"),
@@ -92,7 +97,7 @@ def describe_job(ctx: Context, meta: Mapping[str, Any], given: Mapping[str, Any]
             "exchange": "",
             "routing_key": job.queue,
             "priority": priority,
-            "redelivered": job.recoveries > 0,
+            "redelivered": job.recoveries > 0 or meta.get("rejected_at") == [retries, job.replays],
         },
     }
     return fields | {name: value for name, value in (headers or {}).items() if fields.get(name) is None}

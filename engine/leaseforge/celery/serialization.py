@@ -11,6 +11,7 @@ import math
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from copy import deepcopy
 from datetime import date, datetime, time
 from decimal import Decimal
 from inspect import Parameter
@@ -23,12 +24,14 @@ from leaseforge.celery.exceptions import EncodeError
 from leaseforge.model.payloads import decode_result, is_lazy_text, to_plain
 from leaseforge.tasks.arguments import META_FIELD
 
+Arguments = tuple[Sequence[Any], Mapping[str, Any]]
 META = META_FIELD
 PLAIN_TYPES = frozenset({str, int, bool, type(None)})
 
 _META_TYPES: dict[str, Any] = {
     "types": list[list[Any]],
     "args": int,
+    "kwargs": dict[str, Any],  # a receiver has added them, and the task does not take them
     # Options of the call
     **dict.fromkeys(("parent_id", "root_id", "group_id", "expires", "key"), str),
     **dict.fromkeys(("group_index", "key_limit"), int),
@@ -39,6 +42,7 @@ _META_TYPES: dict[str, Any] = {
     "id": str,  # of the request, if it is not that of the job
     "retries": int,  # before this job, which is a follow-up
     "min_retries": tuple[int, int],  # the retries so far, and the job's replays at that time
+    "rejected_at": tuple[int, int],  # the same two numbers, at the last `Reject(requeue=True)`
     "sets_limit": bool,  # the job's `max_attempts` comes from a retry
     # Results
     "state": str,
@@ -177,6 +181,34 @@ class Parameters:
         is_optional = self.is_open or parameter.kind is parameter.VAR_POSITIONAL
         return None if is_optional and parameter.default is parameter.empty else parameter.default
 
+    def has_var_args(self, payload: Mapping[str, Any]) -> bool:
+        """Returns whether a call fills `*args`. Then all earlier arguments went by position too."""
+        return self._var_args in payload
+
+    def takes_keyword(self, name: str) -> bool:
+        """Returns whether the payload may have this field."""
+        return any(p.name == name or p.kind is p.VAR_KEYWORD for p in self.signature.parameters.values())
+
+    def takes_call(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bool:
+        """Returns whether the arguments fit the task."""
+        try:
+            self.signature.bind(**self.name_arguments(args, kwargs))
+        except TypeError:
+            return False
+        return True
+
+    def replace_arguments(
+        self, old: Arguments, args: Sequence[Any] | None, kwargs: Mapping[str, Any] | None
+    ) -> Arguments:
+        """Returns the arguments of a retry. None keeps that half of the old call.
+
+        Some jobs do not say which arguments went by position. So halves that do not fit together are merged by name.
+        """
+        new = (old[0] if args is None else args, old[1] if kwargs is None else kwargs)
+        if (args is None) == (kwargs is None) or self.is_open or self.takes_call(*new):
+            return new
+        return self.split(self.name_arguments(*old) | self.name_arguments(args or (), kwargs or {}), len(args or ()))
+
     def name_arguments(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> dict[str, Any]:
         """Raises TypeError. The task itself finds missing and unknown names."""
         arguments = dict(zip(self._names, args, strict=False))
@@ -189,6 +221,16 @@ class Parameters:
                 raise TypeError(f"got multiple values for argument {name!r}")
             arguments[name] = value
         return arguments
+
+    def read_call(self, payload: bytes) -> tuple[list[Any], dict[str, Any], dict[str, Any]]:
+        """Returns the args, the kwargs and the field `$leaseforge` of a job."""
+        arguments = decode_result(payload) or {}
+        meta = take_meta(arguments)
+        args, kwargs = self.split(arguments, meta.get("args"))
+        if "kwargs" in meta:
+            take_meta(added := deepcopy(meta["kwargs"]))
+            kwargs = added | kwargs
+        return args, kwargs, meta
 
     def split(self, arguments: dict[str, Any], count: int | None) -> tuple[list[Any], dict[str, Any]]:
         """Returns args and kwargs."""

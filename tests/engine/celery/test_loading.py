@@ -176,6 +176,50 @@ def test_worker_warns_of_time_limits_unless_threads_were_chosen(app, client, cap
     assert ('such as report). Set worker_pool="prefork"' in caplog.text) == warns
 
 
+@pytest.mark.parametrize(
+    ("is_given", "options", "warns"), [(False, {}, True), (True, {}, False), (False, {"queues": ["gpu"]}, False)]
+)
+def test_worker_warns_of_an_imported_queue_unless_it_was_chosen(app, client, caplog, is_given, options, warns):
+    gpu = Celery("gpu")
+    gpu.task(name="train", queue="gpu")(lambda: None), gpu.task(name="resize")(lambda: None)
+
+    run_jobs(*([app, gpu] if is_given else [app]), **options)
+
+    assert ("only imports: gpu." in caplog.text) == warns
+
+
+def test_limits_of_a_child_may_be_text_and_have_their_old_names(app):
+    app.config_from_object(
+        {"worker_pool": "prefork", "CELERYD_MAX_TASKS_PER_CHILD": " 100 ", "worker_max_memory_per_child": 1.5e5}
+    )
+
+    assert Registry([app]).child_limits == (100, 150_000 * 1024)
+
+
+@pytest.mark.parametrize(
+    ("pool_name", "limit", "message"),
+    [
+        ("threads", 1000, 'set worker_pool="prefork"'),
+        ("prefork", "150MB", "must be a number"),
+        ("prefork", -1, "from 0"),
+    ],
+)
+def test_limit_of_a_child_is_refused_if_it_cannot_work(app, pool_name, limit, message):
+    app.conf.update(worker_pool=pool_name, worker_max_memory_per_child=limit)
+
+    with pytest.raises(TaskError, match=f"worker_max_memory_per_child.*{message}"):
+        Registry([app])
+
+
+@pytest.mark.slow
+def test_worker_warns_that_its_memory_limit_misses_child_processes(start):
+    env = {"LEASEFORGE_WORKER_MAX_MEMORY_MB": "150"}
+
+    worker = start("-m", "leaseforge_cli", "worker", "site_app", env=env, site_app=APP)
+
+    assert "set worker_max_memory_per_child" in worker.wait_for_output("worker_started", within_s=60)
+
+
 @pytest.mark.parametrize(("is_eager", "warnings"), [(False, 1), (True, 0)])
 def test_memory_broker_warns_once_that_jobs_go_to_redis(app, client, invoice, caplog, is_eager, warnings):
     app.conf.update(broker_url="memory://", task_always_eager=is_eager)
@@ -290,7 +334,7 @@ def test_senders_route_applies_to_the_task_of_another_application(app, client):
 
     jobs = [client.job(app.send_task(f"library.{name}").id) for name in ("resize", "crop")]
 
-    assert [(job.queue, job.priority) for job in jobs] == [("images", 3), ("own", 3)]
+    assert [(job.queue, job.priority) for job in jobs] == [("images", 3), ("images", 3)]
     scheduled, _ = app.load_schedules()["resize"]
     assert (scheduled.queue, scheduled.expires_ms, scheduled.expires_at) == ("images", 30_000, None)
 

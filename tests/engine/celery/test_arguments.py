@@ -1,0 +1,68 @@
+"""Arguments keep their places, and repeated calls keep the payloads of 1.0.0."""
+
+import pytest
+
+from leaseforge.celery import Celery
+from tests.engine.celery.support import run_jobs
+
+
+@pytest.mark.parametrize(
+    ("bind", "payload"), [(False, b'{"order":7}'), (True, b'{"order":7,"$leaseforge":{"args":0}}')]
+)
+def test_idempotent_calls_and_children_store_the_same_payload_in_every_release(app, client, bind, payload):
+    ship = app.task(name="ship", bind=bind)((lambda self, order: None) if bind else (lambda order: None))
+
+    result = ship.apply_async(kwargs={"order": 7}, idempotency_key="ship-7")
+
+    assert client.job(result.id).payload == ship.s(order=7).job().payload == payload
+
+
+def test_beat_entry_keeps_its_keywords(app, invoice):
+    app.add_periodic_task(60, invoice.s(order=7), name="nightly")
+
+    job, _ = app.load_schedules()["nightly"]
+
+    assert job.payload == b'{"order":7,"$leaseforge":{"args":0}}'
+
+
+@pytest.mark.parametrize("has_positions", [False, True])
+@pytest.mark.parametrize(
+    ("retry", "expected"),
+    [
+        ({"kwargs": {"page": 2, "size": 5}}, [2, 5]),
+        ({"args": [2, 6]}, [2, 6]),
+        ({"args": [2]}, [2, 5]),
+        ({"kwargs": {"size": 6}}, [1, 6]),
+    ],
+)
+def test_retry_merges_arguments_by_name_if_they_do_not_fit_together(app, client, has_positions, retry, expected):
+    @app.task(name="crawl")
+    def crawl(page, size=10):
+        if not crawl.request.retries:
+            raise crawl.retry(**retry)
+        return [page, size]
+
+    call = {"page": 1, "size": 5}
+    job = crawl.delay(**call) if has_positions else client.enqueue("crawl", call, queue="celery")
+    run_jobs(app)
+
+    assert app.AsyncResult(job.id).get() == expected
+
+
+@pytest.mark.parametrize(
+    ("settings", "call", "expected"),
+    [
+        ({}, {"kwargs": {"image": 1}}, ("gpu", 5)),
+        ({}, {"kwargs": {"invoice": 1}, "queue": "billing"}, ("billing", 0)),
+        ({"task_default_queue": "billing"}, {"kwargs": {"image": 1}}, ("billing", 0)),
+        ({"task_default_queue": "billing"}, {"args": [1]}, ("billing", 5)),
+        ({"task_routes": {"process": "gpu"}}, {"kwargs": {"image": 1}}, ("gpu", 5)),
+    ],
+)
+def test_send_task_uses_another_applications_task_only_if_the_call_fits_it(app, client, settings, call, expected):
+    app.conf.update(settings)
+    Celery("images").task(name="process", queue="gpu", priority=5)(lambda image: None)
+
+    job = client.job(app.send_task("process", **call).id)
+
+    assert (job.queue, job.priority) == expected

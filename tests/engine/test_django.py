@@ -113,6 +113,7 @@ def test_key_and_search_get_arguments_by_name(tasks: Any, backend: Backend, args
 
     [job] = backend.client.jobs("address:ada")
     assert (job.id, job.key, job.key_limit) == (result.id, key, 1)
+    assert (job.ordered, job.cost) == (True, 3)
 
 
 def test_missing_argument_of_a_key_is_named(tasks: Any) -> None:

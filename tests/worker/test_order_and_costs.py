@@ -8,7 +8,8 @@ from leaseforge import BadInput, Continue, Retry, Steps, current_context, task
 from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.model.keys import queue_key
-from leaseforge.testing import eager
+from leaseforge.testing import EagerClient
+from tests.support.raw_client import raw_client
 from tests.worker.workers import a_worker, all_ended, ended, enqueue
 
 ORDERED = {"key": "acme", "ordered": True}
@@ -48,7 +49,7 @@ def retry_once(cost: float | None) -> None:
 
 
 @pytest.mark.parametrize("crawler", [crawl, crawl_isolated], ids=["thread", "child process"])
-async def test_continuing_job_stays_first_and_pays_for_each_page(store, redis_url, redis_client, tmp_path, crawler):
+async def test_continuing_job_stays_first_and_pays_for_each_page(store, redis_url, tmp_path, crawler):
     path = tmp_path / "notes"
     await store.run(configure_queue("default", {"rate": 0.001, "burst": 1000}))
     await enqueue(store, crawler.job(str(path)), note.job(str(path), "next"))
@@ -57,7 +58,8 @@ async def test_continuing_job_stays_first_and_pays_for_each_page(store, redis_ur
         await all_ended(store, 5)
 
     assert path.read_text().split() == ["page1", "page2", "page3", "next", "row1", "row2", "row3"]
-    assert int(float(redis_client.hget(queue_key("default", "meta"), "tokens"))) == 1000 - 100 - 100 - 30 - 4
+    with raw_client(redis_url) as raw:
+        assert int(float(raw.hget(queue_key("default", "meta"), "tokens"))) == 1000 - 100 - 100 - 30 - 4
 
 
 async def test_members_of_a_batch_keep_their_order_across_steps(store, redis_url, tmp_path):
@@ -85,7 +87,6 @@ def test_invalid_cost_is_refused(kind):
 
 
 def test_eager_mode_ignores_the_order(tmp_path):
-    with eager():
-        crawl.enqueue(str(tmp_path / "notes"), 2)
+    EagerClient().enqueue(crawl.job(str(tmp_path / "notes"), 2))
 
     assert (tmp_path / "notes").read_text().split() == ["page2", "row2", "page3", "row3"]

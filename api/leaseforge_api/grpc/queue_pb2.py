@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fleaseforge_api/grpc/queue.proto\x12\x08queue.v1\"\xc6\x02\n\x12\x45nqueueTaskRequest\x12\x11\n\ttask_type\x18\x01 \x01(\t\x12\x0f\n\x07payload\x18\x02 \x01(\x0c\x12\x13\n\x0bmax_retries\x18\x03 \x01(\x05\x12\x15\n\rdelay_seconds\x18\x04 \x01(\x05\x12\r\n\x05queue\x18\x05 \x01(\t\x12\x10\n\x08priority\x18\x06 \x01(\x05\x12\x17\n\x0fidempotency_key\x18\x07 \x01(\t\x12\x12\n\nunique_key\x18\x08 \x01(\t\x12\x0c\n\x04tags\x18\t \x03(\t\x12\x13\n\x0btraceparent\x18\n \x01(\t\x12\x0b\n\x03key\x18\x0b \x01(\t\x12\x11\n\tkey_limit\x18\x0c \x01(\x05\x12\x17\n\x0f\x65xpires_seconds\x18\r \x01(\x01\x12\x18\n\x10\x64\x65\x62ounce_seconds\x18\x0e \x01(\x01\x12\x1c\n\x14\x64\x65\x62ounce_for_seconds\x18\x0f \x01(\x01\"I\n\x13\x45nqueueTaskResponse\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0e\n\x06status\x18\x02 \x01(\t\x12\x11\n\ttimestamp\x18\x03 \x01(\x03\"\xeb\x02\n\x07NewTask\x12\x11\n\ttask_type\x18\x01 \x01(\t\x12\x0f\n\x07payload\x18\x02 \x01(\x0c\x12\x19\n\x0cmax_attempts\x18\x03 \x01(\x05H\x00\x88\x01\x01\x12\x15\n\rdelay_seconds\x18\x04 \x01(\x01\x12\r\n\x05queue\x18\x05 \x01(\t\x12\x10\n\x08priority\x18\x06 \x01(\x05\x12\x17\n\x0fidempotency_key\x18\x07 \x01(\t\x12\x12\n\nunique_key\x18\x08 \x01(\t\x12\x0c\n\x04tags\x18\t \x03(\t\x12\x13\n\x0btraceparent\x18\n \x01(\t\x12\x17\n\x0ftimeout_seconds\x18\x0b \x01(\x01\x12\x0b\n\x03key\x18\x0c \x01(\t\x12\x11\n\tkey_limit\x18\r \x01(\x05\x12\x17\n\x0f\x65xpires_seconds\x18\x0e \x01(\x01\x12\x18\n\x10\x64\x65\x62ounce_seconds\x18\x0f \x01(\x01\x12\x1c\n\x14\x64\x65\x62ounce_for_seconds\x18\x10 \x01(\x01\x42\x0f\n\r_max_attempts\"7\n\x13\x45nqueueTasksRequest\x12 \n\x05tasks\x18\x01 \x03(\x0b\x32\x11.queue.v1.NewTask\"@\n\x14\x45nqueueTasksResponse\x12(\n\x07results\x18\x01 \x03(\x0b\x32\x17.queue.v1.EnqueueResult\"\xb0\x01\n\rEnqueueResult\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x30\n\x07outcome\x18\x02 \x01(\x0e\x32\x1f.queue.v1.EnqueueResult.Outcome\x12\x0f\n\x07message\x18\x03 \x01(\t\"K\n\x07Outcome\x12\x17\n\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x0b\n\x07\x43REATED\x10\x01\x12\r\n\tDUPLICATE\x10\x02\x12\x0b\n\x07REFUSED\x10\x03\"\x1b\n\rGetJobRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\xcd\x01\n\x03Job\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\ttask_type\x18\x02 \x01(\t\x12\r\n\x05queue\x18\x03 \x01(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12\x10\n\x08\x61ttempts\x18\x05 \x01(\x05\x12\x18\n\x10progress_percent\x18\x06 \x01(\x05\x12\x15\n\rprogress_note\x18\x07 \x01(\t\x12\r\n\x05\x65rror\x18\x08 \x01(\t\x12\x0e\n\x06result\x18\t \x01(\x0c\x12\x12\n\ncreated_at\x18\n \x01(\x01\x12\x13\n\x0b\x66inished_at\x18\x0b \x01(\x01\x32\xd2\x02\n\x0cQueueService\x12J\n\x0b\x45nqueueTask\x12\x1c.queue.v1.EnqueueTaskRequest\x1a\x1d.queue.v1.EnqueueTaskResponse\x12M\n\x0c\x45nqueueTasks\x12\x1d.queue.v1.EnqueueTasksRequest\x1a\x1e.queue.v1.EnqueueTasksResponse\x12?\n\rEnqueueStream\x12\x11.queue.v1.NewTask\x1a\x17.queue.v1.EnqueueResult(\x01\x30\x01\x12\x30\n\x06GetJob\x12\x17.queue.v1.GetJobRequest\x1a\r.queue.v1.Job\x12\x34\n\x08WatchJob\x12\x17.queue.v1.GetJobRequest\x1a\r.queue.v1.Job0\x01\x42\x0bZ\t./queuev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fleaseforge_api/grpc/queue.proto\x12\x08queue.v1\"\xe5\x02\n\x12\x45nqueueTaskRequest\x12\x11\n\ttask_type\x18\x01 \x01(\t\x12\x0f\n\x07payload\x18\x02 \x01(\x0c\x12\x13\n\x0bmax_retries\x18\x03 \x01(\x05\x12\x15\n\rdelay_seconds\x18\x04 \x01(\x05\x12\r\n\x05queue\x18\x05 \x01(\t\x12\x10\n\x08priority\x18\x06 \x01(\x05\x12\x17\n\x0fidempotency_key\x18\x07 \x01(\t\x12\x12\n\nunique_key\x18\x08 \x01(\t\x12\x0c\n\x04tags\x18\t \x03(\t\x12\x13\n\x0btraceparent\x18\n \x01(\t\x12\x0b\n\x03key\x18\x0b \x01(\t\x12\x11\n\tkey_limit\x18\x0c \x01(\x05\x12\x17\n\x0f\x65xpires_seconds\x18\r \x01(\x01\x12\x18\n\x10\x64\x65\x62ounce_seconds\x18\x0e \x01(\x01\x12\x1c\n\x14\x64\x65\x62ounce_for_seconds\x18\x0f \x01(\x01\x12\x0f\n\x07ordered\x18\x10 \x01(\x08\x12\x0c\n\x04\x63ost\x18\x11 \x01(\x01\"I\n\x13\x45nqueueTaskResponse\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0e\n\x06status\x18\x02 \x01(\t\x12\x11\n\ttimestamp\x18\x03 \x01(\x03\"\x8a\x03\n\x07NewTask\x12\x11\n\ttask_type\x18\x01 \x01(\t\x12\x0f\n\x07payload\x18\x02 \x01(\x0c\x12\x19\n\x0cmax_attempts\x18\x03 \x01(\x05H\x00\x88\x01\x01\x12\x15\n\rdelay_seconds\x18\x04 \x01(\x01\x12\r\n\x05queue\x18\x05 \x01(\t\x12\x10\n\x08priority\x18\x06 \x01(\x05\x12\x17\n\x0fidempotency_key\x18\x07 \x01(\t\x12\x12\n\nunique_key\x18\x08 \x01(\t\x12\x0c\n\x04tags\x18\t \x03(\t\x12\x13\n\x0btraceparent\x18\n \x01(\t\x12\x17\n\x0ftimeout_seconds\x18\x0b \x01(\x01\x12\x0b\n\x03key\x18\x0c \x01(\t\x12\x11\n\tkey_limit\x18\r \x01(\x05\x12\x17\n\x0f\x65xpires_seconds\x18\x0e \x01(\x01\x12\x18\n\x10\x64\x65\x62ounce_seconds\x18\x0f \x01(\x01\x12\x1c\n\x14\x64\x65\x62ounce_for_seconds\x18\x10 \x01(\x01\x12\x0f\n\x07ordered\x18\x11 \x01(\x08\x12\x0c\n\x04\x63ost\x18\x12 \x01(\x01\x42\x0f\n\r_max_attempts\"7\n\x13\x45nqueueTasksRequest\x12 \n\x05tasks\x18\x01 \x03(\x0b\x32\x11.queue.v1.NewTask\"@\n\x14\x45nqueueTasksResponse\x12(\n\x07results\x18\x01 \x03(\x0b\x32\x17.queue.v1.EnqueueResult\"\xb0\x01\n\rEnqueueResult\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x30\n\x07outcome\x18\x02 \x01(\x0e\x32\x1f.queue.v1.EnqueueResult.Outcome\x12\x0f\n\x07message\x18\x03 \x01(\t\"K\n\x07Outcome\x12\x17\n\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x0b\n\x07\x43REATED\x10\x01\x12\r\n\tDUPLICATE\x10\x02\x12\x0b\n\x07REFUSED\x10\x03\"\x1b\n\rGetJobRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\xcd\x01\n\x03Job\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\ttask_type\x18\x02 \x01(\t\x12\r\n\x05queue\x18\x03 \x01(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12\x10\n\x08\x61ttempts\x18\x05 \x01(\x05\x12\x18\n\x10progress_percent\x18\x06 \x01(\x05\x12\x15\n\rprogress_note\x18\x07 \x01(\t\x12\r\n\x05\x65rror\x18\x08 \x01(\t\x12\x0e\n\x06result\x18\t \x01(\x0c\x12\x12\n\ncreated_at\x18\n \x01(\x01\x12\x13\n\x0b\x66inished_at\x18\x0b \x01(\x01\x32\xd2\x02\n\x0cQueueService\x12J\n\x0b\x45nqueueTask\x12\x1c.queue.v1.EnqueueTaskRequest\x1a\x1d.queue.v1.EnqueueTaskResponse\x12M\n\x0c\x45nqueueTasks\x12\x1d.queue.v1.EnqueueTasksRequest\x1a\x1e.queue.v1.EnqueueTasksResponse\x12?\n\rEnqueueStream\x12\x11.queue.v1.NewTask\x1a\x17.queue.v1.EnqueueResult(\x01\x30\x01\x12\x30\n\x06GetJob\x12\x17.queue.v1.GetJobRequest\x1a\r.queue.v1.Job\x12\x34\n\x08WatchJob\x12\x17.queue.v1.GetJobRequest\x1a\r.queue.v1.Job0\x01\x42\x0bZ\t./queuev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,23 +33,23 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\t./queuev1'
   _globals['_ENQUEUETASKREQUEST']._serialized_start=46
-  _globals['_ENQUEUETASKREQUEST']._serialized_end=372
-  _globals['_ENQUEUETASKRESPONSE']._serialized_start=374
-  _globals['_ENQUEUETASKRESPONSE']._serialized_end=447
-  _globals['_NEWTASK']._serialized_start=450
-  _globals['_NEWTASK']._serialized_end=813
-  _globals['_ENQUEUETASKSREQUEST']._serialized_start=815
-  _globals['_ENQUEUETASKSREQUEST']._serialized_end=870
-  _globals['_ENQUEUETASKSRESPONSE']._serialized_start=872
-  _globals['_ENQUEUETASKSRESPONSE']._serialized_end=936
-  _globals['_ENQUEUERESULT']._serialized_start=939
-  _globals['_ENQUEUERESULT']._serialized_end=1115
-  _globals['_ENQUEUERESULT_OUTCOME']._serialized_start=1040
-  _globals['_ENQUEUERESULT_OUTCOME']._serialized_end=1115
-  _globals['_GETJOBREQUEST']._serialized_start=1117
-  _globals['_GETJOBREQUEST']._serialized_end=1144
-  _globals['_JOB']._serialized_start=1147
-  _globals['_JOB']._serialized_end=1352
-  _globals['_QUEUESERVICE']._serialized_start=1355
-  _globals['_QUEUESERVICE']._serialized_end=1693
+  _globals['_ENQUEUETASKREQUEST']._serialized_end=403
+  _globals['_ENQUEUETASKRESPONSE']._serialized_start=405
+  _globals['_ENQUEUETASKRESPONSE']._serialized_end=478
+  _globals['_NEWTASK']._serialized_start=481
+  _globals['_NEWTASK']._serialized_end=875
+  _globals['_ENQUEUETASKSREQUEST']._serialized_start=877
+  _globals['_ENQUEUETASKSREQUEST']._serialized_end=932
+  _globals['_ENQUEUETASKSRESPONSE']._serialized_start=934
+  _globals['_ENQUEUETASKSRESPONSE']._serialized_end=998
+  _globals['_ENQUEUERESULT']._serialized_start=1001
+  _globals['_ENQUEUERESULT']._serialized_end=1177
+  _globals['_ENQUEUERESULT_OUTCOME']._serialized_start=1102
+  _globals['_ENQUEUERESULT_OUTCOME']._serialized_end=1177
+  _globals['_GETJOBREQUEST']._serialized_start=1179
+  _globals['_GETJOBREQUEST']._serialized_end=1206
+  _globals['_JOB']._serialized_start=1209
+  _globals['_JOB']._serialized_end=1414
+  _globals['_QUEUESERVICE']._serialized_start=1417
+  _globals['_QUEUESERVICE']._serialized_end=1755
 # @@protoc_insertion_point(module_scope)

@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class EnqueueTaskRequest(_message.Message):
-    __slots__ = ("task_type", "payload", "max_retries", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "key", "key_limit", "expires_seconds", "debounce_seconds", "debounce_for_seconds")
+    __slots__ = ("task_type", "payload", "max_retries", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "key", "key_limit", "expires_seconds", "debounce_seconds", "debounce_for_seconds", "ordered", "cost")
     TASK_TYPE_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     MAX_RETRIES_FIELD_NUMBER: _ClassVar[int]
@@ -24,6 +24,8 @@ class EnqueueTaskRequest(_message.Message):
     EXPIRES_SECONDS_FIELD_NUMBER: _ClassVar[int]
     DEBOUNCE_SECONDS_FIELD_NUMBER: _ClassVar[int]
     DEBOUNCE_FOR_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    ORDERED_FIELD_NUMBER: _ClassVar[int]
+    COST_FIELD_NUMBER: _ClassVar[int]
     task_type: str
     payload: bytes
     max_retries: int
@@ -39,7 +41,9 @@ class EnqueueTaskRequest(_message.Message):
     expires_seconds: float
     debounce_seconds: float
     debounce_for_seconds: float
-    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_retries: _Optional[int] = ..., delay_seconds: _Optional[int] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ..., expires_seconds: _Optional[float] = ..., debounce_seconds: _Optional[float] = ..., debounce_for_seconds: _Optional[float] = ...) -> None: ...
+    ordered: bool
+    cost: float
+    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_retries: _Optional[int] = ..., delay_seconds: _Optional[int] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ..., expires_seconds: _Optional[float] = ..., debounce_seconds: _Optional[float] = ..., debounce_for_seconds: _Optional[float] = ..., ordered: _Optional[bool] = ..., cost: _Optional[float] = ...) -> None: ...
 
 class EnqueueTaskResponse(_message.Message):
     __slots__ = ("task_id", "status", "timestamp")
@@ -52,7 +56,7 @@ class EnqueueTaskResponse(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., status: _Optional[str] = ..., timestamp: _Optional[int] = ...) -> None: ...
 
 class NewTask(_message.Message):
-    __slots__ = ("task_type", "payload", "max_attempts", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "timeout_seconds", "key", "key_limit", "expires_seconds", "debounce_seconds", "debounce_for_seconds")
+    __slots__ = ("task_type", "payload", "max_attempts", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "timeout_seconds", "key", "key_limit", "expires_seconds", "debounce_seconds", "debounce_for_seconds", "ordered", "cost")
     TASK_TYPE_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
@@ -69,6 +73,8 @@ class NewTask(_message.Message):
     EXPIRES_SECONDS_FIELD_NUMBER: _ClassVar[int]
     DEBOUNCE_SECONDS_FIELD_NUMBER: _ClassVar[int]
     DEBOUNCE_FOR_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    ORDERED_FIELD_NUMBER: _ClassVar[int]
+    COST_FIELD_NUMBER: _ClassVar[int]
     task_type: str
     payload: bytes
     max_attempts: int
@@ -85,7 +91,9 @@ class NewTask(_message.Message):
     expires_seconds: float
     debounce_seconds: float
     debounce_for_seconds: float
-    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., delay_seconds: _Optional[float] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., timeout_seconds: _Optional[float] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ..., expires_seconds: _Optional[float] = ..., debounce_seconds: _Optional[float] = ..., debounce_for_seconds: _Optional[float] = ...) -> None: ...
+    ordered: bool
+    cost: float
+    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., delay_seconds: _Optional[float] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., timeout_seconds: _Optional[float] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ..., expires_seconds: _Optional[float] = ..., debounce_seconds: _Optional[float] = ..., debounce_for_seconds: _Optional[float] = ..., ordered: _Optional[bool] = ..., cost: _Optional[float] = ...) -> None: ...
 
 class EnqueueTasksRequest(_message.Message):
     __slots__ = ("tasks",)

@@ -58,6 +58,8 @@ def job_from(task: EnqueueTaskRequest | NewTask, caller: Caller, *, prefix: str 
             unique_key=task.unique_key or None,
             key=task.key or None,
             key_limit=task.key_limit or None,
+            ordered=task.ordered,
+            cost=task.cost or None,
             debounce_ms=_ms_or_none(task.debounce_seconds),
             debounce_for_ms=_ms_or_none(task.debounce_for_seconds),
             expires_ms=_ms_or_none(task.expires_seconds),

@@ -44,6 +44,8 @@ class JobRequest(Struct, frozen=True, forbid_unknown_fields=True):
     created and the response has the existing one. With the `durability` journal, the response comes when Postgres has
     the job, too. A completed job and its result stay readable by id for at least `keep_result_seconds`.
     Jobs with different values of `key` take turns; at most `key_limit` jobs of one key run at once.
+    The `ordered` jobs of a key run one at a time, in the order of their enqueue. Each start uses `cost` units of the
+    rates of its queue and its key.
     With `debounce_seconds`, the job waits that long, and each request with its `unique_key` replaces its payload and
     starts the wait again, for at most `debounce_for_seconds`. No attempt starts after `expires_at`, or more than
     `expires_seconds` after the first due time.
@@ -64,6 +66,8 @@ class JobRequest(Struct, frozen=True, forbid_unknown_fields=True):
     unique_ttl_seconds: Annotated[float, Meta(ge=1, le=limits.MAX_UNIQUE_TTL_MS / 1000)] = DAY_S
     key: str | None = None
     key_limit: Annotated[int, Meta(ge=1, le=limits.MAX_KEY_LIMIT)] | None = None
+    ordered: bool = False
+    cost: Annotated[float, Meta(ge=0, le=limits.MAX_COST)] | None = None
     debounce_seconds: Annotated[float, Meta(ge=0.001, le=limits.MAX_DEBOUNCE_MS / 1000)] | None = None
     debounce_for_seconds: Annotated[float, Meta(ge=0.001, le=limits.MAX_DEBOUNCE_FOR_MS / 1000)] | None = None
     expires_seconds: Annotated[float, Meta(ge=0.001, le=limits.MAX_DELAY_MS / 1000)] | None = None
@@ -206,6 +210,8 @@ def job_from(
             unique_ttl_ms=round(request.unique_ttl_seconds * 1000),
             key=request.key,
             key_limit=request.key_limit,
+            ordered=request.ordered,
+            cost=request.cost,
             debounce_ms=_ms(request.debounce_seconds),
             debounce_for_ms=_ms(request.debounce_for_seconds),
             expires_ms=_ms(request.expires_seconds),

@@ -115,6 +115,8 @@ class JobResponse(Struct, frozen=True):
     unique_key: str | None
     key: str | None
     key_limit: int | None
+    ordered: bool
+    cost: int
     cancel_requested: bool
     group: str | None
     tags: list[str]
@@ -173,6 +175,8 @@ def job_response(job: Job, *, with_payload: bool, in_list: bool = False) -> JobR
         unique_key=job.unique_key,
         key=job.key,
         key_limit=job.key_limit,
+        ordered=job.ordered,
+        cost=job.cost,
         expires_at=instant_or_none(job.expires_at),
         cancel_requested=job.cancel_requested,
         deletion=_deletion(job.deletion) if job.deletion else UNSET,
@@ -310,7 +314,9 @@ def _from_request(asked: NewJob, job_id: str, status: str, scheduled_at: Instant
         scheduled_at=scheduled_at,
         unique_key=asked.unique_key,
         key=asked.key,
-        key_limit=asked.key_limit,
+        key_limit=asked.stored_key_limit,
+        ordered=asked.ordered,
+        cost=asked.stored_cost,
         tags=list(asked.tags),
         traceparent=asked.traceparent,
         created_by=asked.created_by,

@@ -28,6 +28,7 @@ _FIELDS = {
     "expires": "job.expires_at",
     "durability": "job.durability",
     "key": "job.key",
+    "ordered": "job.ordered",
     "payload": "job.payload",
 }
 
@@ -110,6 +111,7 @@ class JobTemplate(Struct, frozen=True):
     keep_result_seconds: float | None
     key: str | None
     key_limit: int | None
+    cost: int
     expires_seconds: float | None
     tags: list[str]
     created_by: str | None
@@ -203,6 +205,7 @@ def _template(job: NewJob, *, with_payload: bool) -> JobTemplate:
         keep_result_seconds=job.options.keep_result,
         key=job.key,
         key_limit=job.key_limit,
+        cost=job.stored_cost,
         expires_seconds=seconds(job.expires_ms),
         tags=list(job.tags),
         created_by=job.created_by,

@@ -2,6 +2,7 @@
 
 import http
 import uuid
+from contextlib import suppress
 from typing import Any
 
 import click
@@ -19,6 +20,14 @@ EXPIRES = SettingType(seconds(0.001, limits.MAX_DELAY_MS / 1000))
 DEBOUNCE = SettingType(seconds(0.001, limits.MAX_DEBOUNCE_MS / 1000))
 DEBOUNCE_FOR = SettingType(seconds(0.001, limits.MAX_DEBOUNCE_FOR_MS / 1000))
 UNIQUE_TTL = SettingType(seconds(1, limits.MAX_UNIQUE_TTL_MS / 1000))
+
+
+def _parse_cost(text: str) -> float:
+    """The server cannot refuse `nan`, because JSON turns it into null."""
+    with suppress(ValueError):
+        if 0 <= (cost := float(text)) <= limits.MAX_COST:
+            return cost
+    raise ValueError(f"must be a number from 0 to {limits.MAX_COST:,}")
 
 
 @click.command()
@@ -65,6 +74,10 @@ UNIQUE_TTL = SettingType(seconds(1, limits.MAX_UNIQUE_TTL_MS / 1000))
 @click.option("--expires-at", type=SettingType(parse_time), metavar="TIME", help="start no attempt after this time")
 @click.option("--key", help="a customer, for example; jobs with different keys take turns")
 @click.option("--key-limit", type=int, help="jobs of this key that run at once  [default: no limit]")
+@click.option("--ordered", is_flag=True, default=None, help="run after the earlier ordered jobs of this key")
+@click.option(
+    "--cost", type=SettingType(_parse_cost), metavar="UNITS", help="units of a rate that each start uses  [default: 1]"
+)
 @click.option("--tag", "tags", multiple=True, help="tag; repeat for several")
 @click.option("--idempotency-key", help="make it safe to repeat this command within 24 hours")
 @json_option

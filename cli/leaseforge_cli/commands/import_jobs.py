@@ -53,7 +53,7 @@ def import_jobs(file: str, skip_masked: bool) -> int:
 
 
 def _check_lines(lines: Iterable[str], checked: IO[bytes], *, skip_masked: bool) -> int:
-    """Writes each job to `checked`, after its line number. Returns their count. Raises CommandFailed."""
+    """Writes each job to `checked`, after its line number and `order`. Returns their count. Raises CommandFailed."""
     total = invalid = 0
     advice = ""
     warnings: Counter[str] = Counter()
@@ -73,7 +73,7 @@ def _check_lines(lines: Iterable[str], checked: IO[bytes], *, skip_masked: bool)
             if job and job.payload_masked:
                 advice = "; --skip-masked leaves out masked payloads"
         else:
-            checked.write(b"%d %b\n" % (number, msgspec.json.encode(job)))
+            checked.write(b"%d %d %b\n" % (number, job.order or 0, msgspec.json.encode(job)))
             total += 1
     for message, count in warnings.items():
         if count > MAX_PROBLEMS:
@@ -112,8 +112,8 @@ def _group_jobs(checked: IO[bytes]) -> Iterator[dict[int, ExportedJob]]:
     """Yields the jobs of one request at a time, by their line numbers."""
     jobs: dict[int, ExportedJob] = {}
     size = 0
-    for line in checked:
-        number, _, job = line.partition(b" ")
+    for line in _sort_ordered(checked):
+        number, _, job = line.split(b" ", 2)
         jobs[int(number)] = msgspec.json.decode(job, type=ExportedJob)
         size += len(job)
         if len(jobs) == limits.MAX_BULK or size >= _REQUEST_BYTES:
@@ -121,6 +121,19 @@ def _group_jobs(checked: IO[bytes]) -> Iterator[dict[int, ExportedJob]]:
             jobs, size = {}, 0
     if jobs:
         yield jobs
+
+
+def _sort_ordered(checked: IO[bytes]) -> Iterator[bytes]:
+    """Yields ordered jobs last and in their order, because workers may start them while the import runs."""
+    places = []
+    for line in checked:
+        if order := int(line.split(b" ", 2)[1]):
+            places.append((order, checked.tell() - len(line)))
+        else:
+            yield line
+    for _, offset in sorted(places):
+        checked.seek(offset)
+        yield checked.readline()
 
 
 def _warn(counts: Counter[str], number: int, message: str) -> None:

@@ -119,19 +119,25 @@ def held_keys(name: str, limit: int, as_json: bool) -> None:
     with api_client() as client:
         page = client.get_list(f"queues/{segment(name)}/held-keys", limit=limit)
     columns: Columns = {field: itemgetter(field) for field in ("key", "held", "running", "limit", "paused")}
+    if any(key.get("first_job") for key in page["items"]):
+        columns["first job"] = itemgetter("first_job")
     print_page(page, columns, as_json=as_json, noun="keys")
 
 
 @queues.command("limit")
 @name_argument
 @click.option(
-    "--rate", "rate_per_second", type=_limit_type("rate", float), metavar="N|off", help="jobs that start per second"
+    "--rate",
+    "rate_per_second",
+    type=_limit_type("rate", float),
+    metavar="N|off",
+    help="jobs, or units of their cost, per second",
 )
 @click.option(
     "--burst",
     type=_limit_type("burst", int),
     metavar="N|off",
-    help="jobs that may start together (off: a tenth of the rate)",
+    help="jobs or units that may start together (off: a tenth of the rate)",
 )
 @click.option("--max-running", type=_limit_type("max_running", int), metavar="N|off", help="jobs that run at once")
 @click.option("--key-limit", type=_limit_type("key_limit", int), metavar="N|off", help="running jobs of each key")
@@ -140,7 +146,7 @@ def held_keys(name: str, limit: int, as_json: bool) -> None:
     "key_rate_per_second",
     type=_limit_type("key_rate", float),
     metavar="N|off",
-    help="jobs of each key that start per second",
+    help="jobs or units of each key per second",
 )
 @click.option(
     "--stuck-after",

@@ -15,7 +15,7 @@ from leaseforge_control.actions.enqueue import enqueue_jobs
 from leaseforge_control.jobs.offload import run_sized
 from leaseforge_control.masking import shown
 
-_COMPARED = ("queue", "type", "content_type", "priority", "tags", "options", "unique_key", "key", "key_limit")
+_COMPARED = ("queue", "type", "content_type", "priority", "tags", "options", "unique_key", "key", "ordered")
 _ADVICE = "to import it as another job, change its id"
 
 
@@ -82,10 +82,14 @@ def _read_content(job: Job | NewJob, now: datetime, *, with_secrets: bool) -> di
     """Returns the values that an import sets, in a form that can be compared."""
     if isinstance(job, Job):
         start, unique_ttl = job.scheduled_at, job.unique_for
+        key_limit, cost = job.key_limit, job.cost
     else:
         start, unique_ttl = job.at, job.unique_ttl_ms / 1000 if job.unique_key else None
+        key_limit, cost = job.stored_key_limit, job.stored_cost
     payload = shown(job.payload or b"", job.content_type, reveal=with_secrets)
     return {name: getattr(job, name) for name in _COMPARED} | {
+        "key_limit": key_limit,
+        "cost": cost,
         "payload": sort_keys(payload.json) if payload.json else payload.base64,
         "due_at": math.ceil(start.timestamp()) if start and start > now else None,
         "expires_at": job.expires_at and math.ceil(job.expires_at.timestamp()),

@@ -53,6 +53,9 @@ class ExportedJob(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults
     key: str | None = None
     key_limit: int | None = None
     expires_at: Annotated[datetime, Meta(tz=True)] | None = None
+    ordered: bool = False
+    order: Annotated[int | None, Meta(description="The job's number in the line of its key. Default: the end.")] = None
+    cost: float | None = None
 
 
 def export_options(job: Job) -> dict[str, Any]:
@@ -70,6 +73,9 @@ def export_options(job: Job) -> dict[str, Any]:
         "unique_ttl_seconds": job.unique_for,
         "key": job.key,
         "key_limit": job.key_limit,
+        "ordered": job.ordered,
+        "order": job.order,
+        "cost": job.cost,
         "expires_at": job.expires_at,
     }
 
@@ -104,6 +110,9 @@ def import_job(job: ExportedJob, *, created_by: str | None, prefix: str = "") ->
             unique_ttl_ms=round((job.unique_ttl_seconds or _DAY_S) * 1000),
             key=job.key,
             key_limit=job.key_limit,
+            ordered=job.ordered,
+            order=job.order,
+            cost=job.cost,
             expires_at=job.expires_at,
             created_by=created_by,
         )

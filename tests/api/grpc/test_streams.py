@@ -86,6 +86,17 @@ async def test_a_key_and_its_limit_are_checked_and_stored(stub: Any, store: Stor
     assert [(job.key, job.key_limit) for job in page.items] == [("acme", 2), ("acme", None)]
 
 
+async def test_order_and_cost_are_checked_and_stored(stub: Any, store: Store, producer: Metadata) -> None:
+    cases = [("acme", 2.5), ("acme", 0), ("", 1), ("acme", float("nan"))]
+    tasks = (NewTask(task_type="a", key=key, ordered=True, cost=cost) for key, cost in cases)
+
+    outcomes = [result.outcome async for result in stub.EnqueueStream(tasks, metadata=producer)]
+
+    assert outcomes == [EnqueueResult.CREATED] * 2 + [EnqueueResult.REFUSED] * 2
+    page = await store.run(list_jobs("default", JobState.READY))
+    assert [job.cost for job in sorted(page.items, key=lambda job: job.order)] == [3, 1]
+
+
 async def test_debounce_and_expiry_are_checked_and_stored(stub: Any, store: Store, producer: Metadata) -> None:
     burst = {"task_type": "a", "unique_key": "u", "debounce_seconds": 60, "debounce_for_seconds": 90}
     tasks = (NewTask(**burst, expires_seconds=seconds) for seconds in (1, 30, -1))

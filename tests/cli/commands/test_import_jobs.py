@@ -85,6 +85,22 @@ async def test_an_export_comes_back_once_with_its_options(run, api, api_store, t
         assert (new.state, new.due_at) == (("scheduled", later) if job.at else ("ready", None))
 
 
+async def test_ordered_jobs_arrive_in_order_with_their_costs(run, api, api_store, monkeypatch):
+    jobs = [new_job("a", queue="cli.order", key="acme", ordered=True, cost=number) for number in range(1, 6)]
+    api_store.run(enqueue_jobs(jobs))
+    lines = (await export(api.redis_url, "cli.order")).splitlines()
+    content = b"\n".join(sorted(lines, key=lambda line: -json.loads(line)["cost"]))
+    monkeypatch.setattr("leaseforge.model.limits.MAX_BULK", 2)
+
+    assert run("jobs", "import", "-", stdin=content).out == "imported 5 of 5 jobs\n"
+
+    with LiveQueue(api.redis_url, "cli.order") as queue:
+        stored = [(job.order, job.cost) for job in map(queue.job, queue.ready())]
+    assert stored[5:] == stored[:5] == sorted(stored[:5])
+    assert "5 imported before" in run("jobs", "import", "-", stdin=content).out
+    assert "differs in cost" in run("jobs", "import", "-", stdin=content.replace(b'"cost":5', b'"cost":6')).err
+
+
 def test_the_new_id_is_the_same_in_every_release():
     assert imported_id("0a1b3010-0789-412a-8cd1-2afe4b10e9d8") == "9a0dfd27-07b5-5039-9dcf-c45daa6faf67"
 

@@ -138,6 +138,18 @@ def test_a_key_limit_holds_jobs_and_lists_their_key(run: Run, api_store: SyncSto
     assert "held by key limits" in run("queues", "show", "cli.keys").out
 
 
+def test_ordered_jobs_are_enqueued_and_their_key_names_the_first(run: Run, api_store: SyncStore) -> None:
+    enqueue = ("enqueue", "work", "--queue", "cli.ordered", "--ordered")
+    first, _ = (run(*enqueue, "--key", "acme", "--cost", "2.5", "--json").json() for _ in range(2))
+    api_store.run(exchange_call("cli.ordered", run_id="w", number=1, lease_ms=60_000, want=3, settlements=()))
+
+    for job in (first, run("jobs", "show", first["id"], "--json").json()):
+        assert (job["ordered"], job["key_limit"], job["cost"]) == (True, 1, 3)
+    assert first["id"] in run("queues", "held-keys", "cli.ordered").out
+    assert "needs the option key" in run(*enqueue).err
+    assert run(*enqueue, "--key", "acme", "--cost", "nan").code == ExitCode.USAGE
+
+
 def test_composition_marks_only_sampled_counts_as_estimates(run: Run, api_store: SyncStore) -> None:
     fill(api_store, "cli.composition", 401)
 

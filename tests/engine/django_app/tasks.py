@@ -51,7 +51,7 @@ def raise_error(kind: str) -> None:
 
 
 @task(takes_context=True)
-@task_options(key=lambda team: team, key_limit=1, search=["address"])
+@task_options(key=lambda team: team, key_limit=1, ordered=True, cost=lambda address: len(address), search=["address"])
 def invite(context: TaskContext, address: str, team: int = 1) -> None:
     pass
 

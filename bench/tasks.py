@@ -1,8 +1,11 @@
 """Minimal tasks for the benchmarks."""
 
 import time
+from contextlib import closing
+from http import HTTPStatus
+from http.client import HTTPConnection
 
-from leaseforge import Context, task
+from leaseforge import Context, Retry, task
 
 
 @task
@@ -20,3 +23,12 @@ async def fails(_ctx: Context, payload: dict[str, int]) -> None:
 async def timed(_ctx: Context, payload: dict[str, int]) -> int:
     """Returns the time since the job was enqueued, in ns. Works only on the same machine."""
     return time.monotonic_ns() - payload["sent_ns"]
+
+
+@task
+def call_api(port: int, tokens: int) -> None:
+    """Calls the mock API of `bench.tools.token_limit`, and again a second after a refusal."""
+    with closing(HTTPConnection("127.0.0.1", port, timeout=10)) as connection:
+        connection.request("GET", f"/{tokens}")
+        if connection.getresponse().status == HTTPStatus.TOO_MANY_REQUESTS:
+            raise Retry(after=1, counts=False)

@@ -6,7 +6,9 @@ from statistics import median
 
 import pytest
 
+from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
 
 pytestmark = pytest.mark.soak
@@ -54,3 +56,24 @@ def test_flood_with_a_limit(redis_url: str) -> None:
         rounds = list(claims(line, 16))
     assert max(len(flood.intersection(claim)) for claim in rounds) == 4
     assert sum(map(len, rounds)) == 2110
+
+
+@pytest.mark.parametrize("is_one_line", [True, False])
+def test_commands_of_a_claim_do_not_grow_with_ordered_jobs(redis_url: str, is_one_line: bool) -> None:
+    commands = []
+    for size in (1000, 100_000):
+        with LiveQueue(redis_url, f"line-{size}") as line:
+            keys = ["acme" if is_one_line else str(number) for number in range(size)]
+            line.run(enqueue_jobs([new_job("work", queue=line.name, key=key, ordered=True) for key in keys]))
+            worker = claims(line, 2)
+            if is_one_line:
+                assert line.add(key="ada", ordered=True) in next(worker) + next(worker)
+                while line.exchange(2).more:  # each claim holds a part of the line
+                    pass
+                assert line.add(key="bob", ordered=True) in next(worker)
+            before = line.raw.info("stats")["total_commands_processed"]
+            for _ in range(200):
+                next(worker)
+            commands.append((line.raw.info("stats")["total_commands_processed"] - before) / 200)
+    print(f"{is_one_line=} {commands=}")
+    assert commands[1] < 1.05 * commands[0]

@@ -11,6 +11,9 @@ from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge_worker.demo.tasks import TASKS
 from tests.cluster.redis_cluster import Node, OwnCluster
+from tests.faults.ledger import Ledger
+from tests.faults.ordered_run import OrderedRun
+from tests.faults.workers import Crew
 from tests.support.waiting import eventually
 from tests.worker.workers import a_worker, ended, enqueue
 
@@ -62,3 +65,14 @@ async def test_pages_store_jobs_on_other_nodes_where_a_cancellation_reaches_them
             await client.cancel(job_id)
 
         assert [(await client.wait(job_id, timeout=20)).state for job_id in started] == ["cancelled"] * 3
+
+
+async def test_ordered_keys_keep_their_order_when_a_worker_is_killed(cluster, processes, tmp_path, chance):
+    crew = Crew(processes, cluster.url, Ledger(tmp_path))
+    async with connect(cluster.url) as store:
+        run = OrderedRun(store, crew, chance)
+
+        await run.start(kills=1)
+        crew.workers(2)
+
+        await run.check()

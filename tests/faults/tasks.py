@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from leaseforge import BadInput, Context, task
+from leaseforge import BadInput, Context, Continue, Retry, Steps, task
 
 LEDGER = os.open(os.environ["LEDGER"], os.O_WRONLY | os.O_APPEND) if "LEDGER" in os.environ else -1
 FENCES = Path(os.environ.get("LEDGER", "/nonexistent")).with_suffix(".fences")
@@ -172,3 +172,16 @@ async def speaks_until_cancelled(ctx: Context) -> None:
             await asyncio.sleep(0.01)
     finally:
         ctx.log("stopped")
+
+
+@task
+def interrupted(ctx: Context, how: str) -> None:
+    """Needs a second attempt, unless `how` is empty."""
+    note(ctx, "start")
+    time.sleep(0.01)
+    errors = {"fail": OSError(), "snooze": Retry(after=0.01, counts=False), "continue": Continue()}
+    if how == "sleep":
+        Steps().sleep("nap", 0.01)
+    elif how and ctx.attempt == 1:
+        raise errors[how]
+    note(ctx, "end")

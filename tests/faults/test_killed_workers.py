@@ -12,9 +12,12 @@ from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.faults.audit import audit
 from tests.faults.ledger import Ledger
+from tests.faults.ordered_run import OrderedRun
 from tests.faults.produced import Produced, Producer
 from tests.faults.workers import Crew
+from tests.support.audit import audit_all
 from tests.support.processes import Process
+from tests.support.raw_client import raw_client
 from tests.support.waiting import eventually
 from tests.worker.workers import all_ended, counts, ended, enqueue, many, running, the_job
 
@@ -180,3 +183,17 @@ async def nothing_is_live(store: Store, *queues: str) -> bool:
         if set(found) - {"completed", "dead", "cancelled"}:
             return False
     return True
+
+
+@pytest.mark.slow
+async def test_ordered_keys_keep_their_order_when_workers_are_killed(store, crew, redis_url, chance):
+    run = OrderedRun(store, crew, chance)
+
+    await run.start(kills=2)
+    workers = crew.workers(2)
+
+    await run.check()
+    for worker in workers:
+        worker.end()
+    with raw_client(redis_url) as raw:
+        assert audit_all(raw, "default").counts["completed"] == len(run.jobs)

@@ -23,6 +23,7 @@ from leaseforge.features.journal.postgres import Connection, connect
 from leaseforge.features.journal.replies import restore_replies
 from leaseforge.features.journal.tables import (
     FIRST_ID,
+    PAGE,
     Coverage,
     Cursor,
     find_newer,
@@ -30,6 +31,7 @@ from leaseforge.features.journal.tables import (
     lock_cursor,
     read_cursors,
     read_jobs,
+    read_orders,
     read_setting,
     save_cursor,
     save_setting,
@@ -110,20 +112,36 @@ async def compare_queue(store: Store, connection: Connection, queue: str) -> Asy
             yield await _compare_jobs(store, connection, start, ids)
             if not place:
                 break
-    after = FIRST_ID
-    while ids := await list_unfinished(connection, queue, after):
-        after = ids[-1]
+    async for ids in _list_pages(connection, queue):
         if start.coverage is Coverage.GAP:
             yield await _compare_jobs(store, connection, start, ids)
         else:
             missing = await _find_missing(store, queue, ids)
-            yield await _restore_missing(store, connection, start, missing) if missing else 0
+            in_order = [job_id for job_id in ids if job_id in missing]
+            yield await _restore_missing(store, connection, start, in_order) if missing else 0
             if start.coverage is Coverage.LOST:
                 yield await _compare_jobs(store, connection, start, [job_id for job_id in ids if job_id not in missing])
         await restore_replies(store, connection, queue, ids)
     async with _locked_cursor(store, connection, start) as cursor:
         await copy_batch(store, connection, cursor)
         cursor.coverage = Coverage.COMPLETE
+
+
+async def _list_pages(connection: Connection, queue: str) -> AsyncIterator[list[str]]:
+    """Yields the ids of the unfinished jobs in Postgres, page by page.
+
+    Ordered jobs come last and in their order, because workers start them while later pages are restored.
+    """
+    ordered: list[tuple[int, str]] = []
+    after = FIRST_ID
+    while ids := await list_unfinished(connection, queue, after):
+        after = ids[-1]
+        found = await read_orders(connection, queue, ids)
+        ordered += found
+        yield sorted(set(ids) - {job_id for _, job_id in found})
+    ordered.sort()
+    for first in range(0, len(ordered), PAGE):
+        yield [job_id for _, job_id in ordered[first : first + PAGE]]
 
 
 @asynccontextmanager

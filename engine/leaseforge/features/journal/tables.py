@@ -154,10 +154,23 @@ async def list_unfinished(connection: Connection, queue: str, after: str) -> lis
     return [str(row["id"]) for row in rows]
 
 
+async def read_orders(connection: Connection, queue: str, ids: Sequence[str]) -> list[tuple[int, str]]:
+    """Returns the number in its line and the id of each ordered job."""
+    rows = await connection.fetch(
+        "SELECT id, record FROM leaseforge.jobs"
+        " WHERE queue = $1 AND id = ANY($2::uuid[]) AND position($3::bytea IN record) > 0",
+        queue,
+        ids,
+        msgspec.msgpack.encode("order"),
+    )
+    return [(order, str(row["id"])) for row in rows if (order := int_or_zero(read_record_fields(row).get("order")))]
+
+
 async def find_newer(connection: Connection, queue: str, ids: Sequence[str]) -> list[str]:
     """Returns those jobs that this transaction wanted to write, but Postgres has in a newer state."""
     rows = await connection.fetch(
-        "SELECT id FROM leaseforge.jobs WHERE queue = $1 AND id = ANY($2::uuid[]) AND updated_at < now()",
+        "SELECT id FROM leaseforge.jobs WHERE queue = $1 AND id = ANY($2::uuid[]) AND updated_at < now()"
+        " ORDER BY array_position($2, id)",
         queue,
         [job_id for job_id in ids if is_job_id(job_id)],
     )
@@ -188,9 +201,10 @@ async def find_waiting_parents(connection: Connection, queue: str, ids: Sequence
 async def read_jobs(
     connection: Connection, queue: str, ids: Collection[str], *, only_unfinished: bool
 ) -> AsyncIterator[tuple[JobRecord, int]]:
-    """Yields the jobs as Redis last stored them, each with its rev. Deleted ones are cancelled."""
+    """Yields the jobs as Redis last stored them, in the order of `ids`, with their revs. Deleted ones are cancelled."""
     query = (
         "SELECT * FROM leaseforge.jobs WHERE queue = $1 AND id = ANY($2::uuid[]) AND (finished_at IS NULL OR NOT $3)"
+        " ORDER BY array_position($2, id)"
     )
     # No cursor: after an error its named statement would stay on a connection that PgBouncer gives to others.
     remaining = iter(ids)

@@ -16,6 +16,9 @@ from leaseforge.model.retry_policy import Retry, revision_of
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.engine.features.journal.copies import Backup, copy_all
+from tests.faults.ledger import Ledger
+from tests.faults.ordered_run import OrderedRun
+from tests.faults.workers import Crew
 from tests.support.live_queue import LiveQueue
 
 
@@ -272,3 +275,32 @@ async def test_a_job_whose_deletion_was_undone_survives_the_loss_of_redis(
 
     assert live_queue.ready() == [restored]
     assert live_queue.job(restored).payload == payload
+
+
+async def test_ordered_keys_keep_their_order_while_a_worker_runs_during_the_restore(
+    journal_dsn, store, redis_url, live_queue, processes, tmp_path, chance, monkeypatch
+):
+    for module in ("tables", "reconcile"):
+        monkeypatch.setattr(f"leaseforge.features.journal.{module}.PAGE", 70)
+    monkeypatch.setattr("leaseforge.features.journal.reconcile.MAX_RESTORED", 7)
+    crew = Crew(processes, redis_url, Ledger(tmp_path))
+    run = OrderedRun(store, crew, chance)
+    await run.start(kills=1)
+    await copy_all(store, journal_dsn, queue="default")
+    live_queue.raw.flushdb()
+    crew.worker()
+
+    assert (await reconcile(store, journal_dsn)).restored
+
+    await run.check()
+
+
+async def test_a_job_comes_back_with_its_cost(journal_dsn, store, live_queue):
+    job_id = live_queue.add(cost=500)
+    await copy_all(store, journal_dsn)
+    live_queue.raw.flushdb()
+
+    await reconcile(store, journal_dsn)
+
+    assert live_queue.job(job_id).cost == 500
+    assert live_queue.raw.hexists(live_queue.key("meta"), "costs")

@@ -99,6 +99,8 @@ def show(id: str, as_json: bool) -> None:
     history = job.pop("history", [])
     job["error"] = error_text(job)
     is_withheld = not {"payload", "payload_base64"} & job.keys() and job.pop("payload_masked", False)
+    if job.get("cost") == 1:
+        del job["cost"]
     hidden_if_zero = (
         "failures",
         "recoveries",
@@ -106,6 +108,7 @@ def show(id: str, as_json: bool) -> None:
         "releases",
         "follow_ups",
         "cancel_requested",
+        "ordered",
         "payload_masked",
     )
     print_fields({name: None if name in hidden_if_zero and not value else value for name, value in job.items()})

@@ -61,9 +61,9 @@ class LimitChanges(TypedDict, total=False):
     key_limit: int | None
     """The running jobs of each key. It replaces the limits of the jobs, except a limit of 1."""
     key_rate: float | None
-    """The starts per second of each key."""
+    """The starts per second of each key. A job counts with its `cost`."""
     rate: float | None
-    """The starts per second of the queue."""
+    """The starts per second of the queue. A job counts with its `cost`."""
     burst: int | None
     """The number of starts that an idle queue can save up. Default: a tenth of the rate."""
     keep: int | None

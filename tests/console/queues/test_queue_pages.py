@@ -1,19 +1,23 @@
 """The list of queues and the page of one queue."""
 
+import re
+
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.core.transitions.worker import exchange_call
 from leaseforge.features.search.composition import get_composition
 from leaseforge.features.search.counts import count_jobs
 from leaseforge.features.statistics.history import Rate
+from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_console.queues import views
 from leaseforge_console.tables import TablePage, TableQuery
 from leaseforge_control.live.snapshot import Snapshot
-from tests.api.support import kill_job
+from tests.api.support import kill_job, worker_report
 from tests.console import sample
 from tests.console.browsing import Visitor, hidden_fields
 
@@ -151,6 +155,34 @@ async def test_jobs_held_by_a_key_limit_show_as_waiting(viewer: Visitor, store: 
     assert "Waiting 3 Running 1" in text
     assert "Scheduled 0" in text
     assert "Waiting for the limit per key 3 Key Held Running Actions acme 3 1 of 1" in text
+
+
+async def start_first_of_two(store, **fields):
+    await store.run(register_worker(worker_report("worker")))
+    jobs = await store.run(enqueue_jobs([new_job("echo", key="acme", **fields) for _ in range(2)]))
+    await store.run(exchange_call("default", run_id="worker", number=1, lease_ms=60_000, want=4, settlements=[]))
+    return [job.id for job in jobs]
+
+
+async def test_held_job_and_its_queue_link_to_the_job_in_front(viewer, store):
+    first, held = await start_first_of_two(store, ordered=True)
+
+    assert f"acme run in order. Job {first[:8]} must end first." in await viewer.text(f"/console/jobs/{held}")
+    assert f'href="/console/jobs/{first}"' in (await viewer.get(f"/console/jobs/{held}")).text
+    assert f'href="/console/jobs/{first}">job {first[:8]}' in (await viewer.get("/console/queues/default")).text
+    assert "must end first" not in await viewer.text(f"/console/jobs/{first}")
+
+
+@pytest.mark.parametrize("limit", ["rate", "key_rate"])
+async def test_job_and_queue_say_when_a_debt_ends(viewer, store, limit):
+    await store.run(configure_queue("default", {limit: 5}))
+    _, waiting = await start_first_of_two(store, cost=2700)
+
+    job, queue = await viewer.text(f"/console/jobs/{waiting}"), await viewer.text("/console/queues/default")
+
+    assert "Cost 2,700 units" in job
+    assert "5 units/s" in queue
+    assert all(re.search(r"(next job starts|Next start) in \d min", text) for text in (job, queue))
 
 
 def test_jobs_claimed_ahead_count_as_waiting() -> None:

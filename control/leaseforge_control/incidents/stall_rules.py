@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from leaseforge.features.leases.running import STUCK_S
-from leaseforge.features.leases.stalls import BlockedSchedule, StalledBatch, Stalls, StuckJobs
+from leaseforge.features.leases.stalls import BlockedLines, BlockedSchedule, StalledBatch, Stalls, StuckJobs
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.times import format_duration
 from leaseforge_auth.access.permissions import Permission
@@ -18,12 +18,13 @@ _DOING = {
 
 
 def check_stalls(stalls: Stalls) -> Iterator[Incident]:
-    """Yields one incident for each stuck job type, blocked schedule and stalled batch.
+    """Yields one incident for each stuck job type, blocked schedule, stalled batch and queue with blocked lines.
 
-    A stuck job has one incident, which also names the schedule or the batch that it blocks.
+    A stuck job has one incident, which also names the schedule, batch or line that it blocks.
     """
     blocked = [(each.job, _blocked_schedule(each)) for each in stalls.schedules]
     blocked += [(each.member, _stalled_batch(each)) for each in stalls.batches]
+    blocked += [(each.job, _blocked_lines(each)) for each in stalls.lines]
     for stuck in stalls.jobs:
         incident = _stuck_jobs(stuck)
         effects = [f"{effect.title}." for job, effect in blocked if job.id == stuck.oldest.id]
@@ -64,6 +65,22 @@ def _blocked_schedule(blocked: BlockedSchedule) -> Incident:
         count=blocked.runs,
         unit="runs waiting" if blocked.is_queued else "runs skipped",
         since=blocked.since,
+    )
+
+
+def _blocked_lines(lines: BlockedLines) -> Incident:
+    """Leaves out the names of the keys, because alerts send this text elsewhere."""
+    job, is_one = lines.job, lines.keys == 1
+    return Incident(
+        "line_blocked",
+        f"{'An ordered key is' if is_one else f'{lines.keys} ordered keys are'} blocked in {job.queue}",
+        f"{'Its first job' if is_one else 'The job that has blocked longest'}, {_describe(job)}.",
+        _open_job(job),
+        queue=job.queue,
+        subject=job.type,
+        count=lines.held,
+        unit="job held" if lines.held == 1 else "jobs held",
+        since=lines.since,
     )
 
 

@@ -20,6 +20,7 @@ from leaseforge.model.validation import new_job
 from leaseforge_control.incidents.stall_rules import check_stalls
 from leaseforge_control.live.snapshot_cache import read_snapshot
 from tests.api.support import claim_job, claim_next, evaluate_incidents, settle
+from tests.support.live_queue import LiveQueue
 
 DAY_S = 86_400
 
@@ -159,3 +160,73 @@ async def test_hung_job_has_one_incident_that_names_what_it_blocks(store, redis_
     assert found.keys() == {"job_stuck:default:echo", "job_stuck:mail:echo"}
     assert found["job_stuck:default:echo"].endswith(" Schedule sync skips its runs.")
     assert found["job_stuck:mail:echo"].endswith(" The batch of report does not advance.")
+
+
+@pytest.fixture
+def events(redis_url):
+    with LiveQueue(redis_url, "events") as queue:
+        yield queue
+
+
+def block_key(events, key):
+    """The first of three ordered jobs waits for a retry, and has blocked the others for an hour. Returns its id."""
+    events.add_many(3, key=key, ordered=True)
+    [first] = events.claim(5)
+    events.settle(first, Outcome.FAIL, delay_ms=60_000)
+    events.raw.zadd(events.key("slots:\nblocked"), {key: -3_600_000}, xx=True, incr=True)
+    return first.id
+
+
+async def test_blocked_lines_share_an_incident_that_names_the_job_and_outlasts_its_retries(store, events):
+    first, _ = block_key(events, "acme"), block_key(events, "bolt")
+    events.make_due(first)
+    events.settle(events.claim_one(), Outcome.FAIL, delay_ms=60_000)
+
+    [incident] = await find(store)
+
+    assert (incident.title, incident.count) == ("2 ordered keys are blocked in events", 4)
+    assert incident.cause.endswith(f"work {first[:8]}, waits for a retry.")
+    assert incident.action.path == f"/jobs/{first}"
+    assert "acme" not in str(incident)
+
+
+@pytest.mark.parametrize(
+    "action",
+    [
+        lambda first: cancel_job(first, action_id="op"),
+        lambda _: pause_queue("events"),
+        lambda _: pause_queue("events", key="acme"),
+        lambda _: configure_queue("events", {"stuck_after_ms": 7_200_000}),
+    ],
+    ids=["advances", "paused", "key paused", "longer limit"],
+)
+async def test_line_is_no_longer_blocked(store, events, action):
+    await store.run(action(block_key(events, "acme")))
+    events.claim(5)
+
+    assert await find(store) == []
+
+
+async def test_delayed_first_job_blocks_its_line_but_a_backlog_does_not(store, events):
+    delayed = events.add(key="acme", ordered=True, delay_ms=DAY_S * 1000)
+    events.add_many(2, key="acme", ordered=True)
+    events.claim(5)
+    events.sweep()
+
+    assert await find(store, after_s=500) == []
+    [incident] = await find(store, after_s=601)
+    assert incident.cause == f"Its first job, work {delayed[:8]}, has not started."
+    await store.run(cancel_job(delayed, action_id="op"))
+    events.sweep()
+    assert await find(store, after_s=601) == []
+
+
+async def test_long_first_attempt_blocks_its_line_only_when_it_is_stuck(store, events):
+    events.add_many(2, key="acme", ordered=True)
+    events.claim(5)
+    events.sweep()
+    events.raw.hset(events.key(f"stats:{DAY_S}:{events.raw.time()[0] // DAY_S}"), "run:72:work", 100)
+
+    assert await find(store, after_s=700) == []
+    [incident] = await find(store, after_s=3000)
+    assert incident.cause.endswith("95% end within 5 min. An ordered key is blocked in events.")

@@ -5,7 +5,7 @@
 --
 -- keys guard
 -- ARGV[1] blocked_by int time in ms since which a line has not advanced
--- returns per key: id of its first job, its held jobs, since when
+-- returns per key: id of its first job, its held jobs, since when, 1 if the job runs its first attempt
 -- flags no-writes
 -- uses queue
 local function is_blocking(meta, key, id)
@@ -23,7 +23,8 @@ local function read_blocked_lines(K, A)
     local key = found[i]
     local first, held = peek_line(key), redis.call('ZCARD', PREFIX .. 'held:' .. key)
     if first and held > 0 and is_blocking(read_meta(), key, first) then
-      rows[#rows + 1] = { first, held, int_or_zero(found[i + 1]) }
+      local state, attempts = unpack(read_record(first, 'attempts'))
+      rows[#rows + 1] = { first, held, int_or_zero(found[i + 1]), state == 'running' and attempts == '1' }
     end
   end
   return rows

@@ -87,11 +87,12 @@ def find_stalls(queues: Sequence[QueueInfo], now: datetime) -> Plan[Stalls]:
     """Checks these queues. The cost depends on the number of running jobs and schedules, not on the backlog."""
     limits_s = [STALLED_AFTER.total_seconds(), *(stuck_after_s(queue, None) for queue in queues)]
     running = yield from list_running(queues, started_by=now - timedelta(seconds=min(limits_s)))
+    stuck = yield from _find_stuck_jobs(queues, running, now)
     return Stalls(
-        jobs=(yield from _find_stuck_jobs(queues, running, now)),
+        jobs=stuck,
         schedules=(yield from _find_blocked_schedules(queues)),
         batches=(yield from _find_stalled_batches(queues, running, now)),
-        lines=(yield from _find_blocked_lines(queues, now)),
+        lines=(yield from _find_blocked_lines(queues, {each.oldest.id for each in stuck}, now)),
     )
 
 
@@ -136,14 +137,16 @@ def blocked_schedules_call(queue: str) -> Call[list[tuple[str, str, int, datetim
     return script_call("read_blocked_schedules", queue, args, read)
 
 
-def _find_blocked_lines(queues: Sequence[QueueInfo], now: datetime) -> Plan[list[BlockedLines]]:
+def _find_blocked_lines(queues: Sequence[QueueInfo], stuck_ids: set[str], now: datetime) -> Plan[list[BlockedLines]]:
+    """A job in its first attempt counts only if it is stuck, because its type may always take long."""
     ordered = [queue for queue in queues if queue.has_ordered_jobs and queue.held and not queue.paused]
     after_s = {queue.name: queue.limits.stuck_after or STUCK_S for queue in ordered}
     replies = yield from read_each(
         list(after_s), lambda name: blocked_lines_call(name, now - timedelta(seconds=after_s[name])), lambda *_: []
     )
     found = []
-    for queue, rows in zip(after_s, replies, strict=True):
+    for queue, reply in zip(after_s, replies, strict=True):
+        rows = [(job, held, since) for job, held, since, is_new in reply if not is_new or job in stuck_ids]
         if rows:
             job_id, _, since = rows[0]
             if job := (yield from job_call(queue, job_id, content=False)):
@@ -151,11 +154,11 @@ def _find_blocked_lines(queues: Sequence[QueueInfo], now: datetime) -> Plan[list
     return found
 
 
-def blocked_lines_call(queue: str, blocked_by: datetime) -> Call[list[tuple[str, int, datetime]]]:
-    """Reads the lines that have not advanced since `blocked_by`: first job, number of held jobs, and since when."""
+def blocked_lines_call(queue: str, blocked_by: datetime) -> Call[list[tuple[str, int, datetime, bool]]]:
+    """Reads the lines that have not advanced since `blocked_by`. The script's header names the values."""
 
-    def read(raw: Sequence[Any]) -> list[tuple[str, int, datetime]]:
-        return [(job.decode(), held, datetime_or_epoch(ms)) for job, held, ms in raw]
+    def read(raw: Sequence[Any]) -> list[tuple[str, int, datetime, bool]]:
+        return [(job.decode(), held, datetime_or_epoch(ms), bool(is_new)) for job, held, ms, is_new in raw]
 
     return script_call("read_blocked_lines", queue, (("blocked_by", round(blocked_by.timestamp() * 1000)),), read)
 

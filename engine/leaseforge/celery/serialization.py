@@ -35,6 +35,7 @@ _META_TYPES: dict[str, Any] = {
     # Options of the call
     **dict.fromkeys(("parent_id", "root_id", "group_id", "expires", "key"), str),
     **dict.fromkeys(("group_index", "key_limit"), int),
+    "cost": float,
     "headers": dict[str, Any],
     "ignore_result": bool | int,
     "limits": tuple[Annotated[float, msgspec.Meta(gt=0)] | None, Annotated[float, msgspec.Meta(gt=0)] | None],

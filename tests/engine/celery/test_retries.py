@@ -9,6 +9,7 @@ import leaseforge
 from leaseforge import Steps
 from leaseforge.celery import signals
 from leaseforge.celery.exceptions import MaxRetriesExceededError, SoftTimeLimitExceeded
+from leaseforge.celery.unsupported import NotSupported
 from leaseforge.core.transitions.job_actions import promote_job
 from leaseforge.testing import run_task
 from leaseforge_worker.jobs.outcomes import failure_from
@@ -369,3 +370,42 @@ def test_retries_go_on_counting_after_one_with_other_arguments_and_a_step(app, c
     run_jobs(app)
 
     assert seen == [0, 1, 2, 3]
+
+
+@pytest.mark.parametrize(
+    ("of_task", "of_call", "of_retry", "cost"),
+    [
+        ({"cost": lambda text: len(text) * 2}, {}, {}, 10),
+        ({"task_options": {"cost": 7}}, {}, {"queue": "elsewhere"}, 7),
+        ({}, {"cost": 8}, {"queue": "elsewhere"}, 8),
+        ({}, {"cost": 8}, {"cost": 9}, 9),
+    ],
+)
+def test_retry_keeps_or_replaces_the_cost(app, client, of_task, of_call, of_retry, cost):
+    @app.task(bind=True, **of_task)
+    def summarise(self, text):
+        if not self.request.retries:
+            raise self.retry(countdown=0, **of_retry)
+
+    summarise.apply_async(["hello"], **of_call)
+    run_jobs(app)
+
+    assert [job.cost for job in client.jobs(f"queue:{of_retry.get('queue', 'celery')}")] == [cost]
+
+
+@pytest.mark.parametrize("attribute", [{"cost": 3000}, {"cost": "high"}, {"cost": lambda self: 5}, {"ordered": True}])
+def test_own_attributes_with_the_names_of_options_stay_attributes(app, client, attribute, caplog):
+    @app.task(bind=True, **attribute)
+    def bill(self): ...
+
+    job = client.job(bill.delay().id)
+
+    assert (job.cost, job.ordered) == (1, False)
+    assert "is only an attribute" in caplog.text
+
+
+def test_order_is_refused_because_a_retry_can_be_a_new_job(app, charge):
+    with pytest.raises(NotSupported, match="some retries"):
+        charge.apply_async(["first"], key="acme", ordered=True)
+    with pytest.raises(NotSupported, match="some retries"):
+        app.task(name="event", key="acme", ordered=True, shared=False)(lambda: None).delay()

@@ -8,7 +8,10 @@ from leaseforge_api.field_types import Instant, instant
 
 
 class PointResponse(Struct, frozen=True):
-    """Counts for the `step_seconds` after `at`. `failed` and `fenced` count attempts, the others jobs."""
+    """Counts for the `step_seconds` after `at`. `failed` and `fenced` count attempts, the others jobs.
+
+    `polled` is the part of `failed` in which the task raised `Retry` without an error.
+    """
 
     at: Instant
     enqueued: int
@@ -19,6 +22,7 @@ class PointResponse(Struct, frozen=True):
     recovered: int
     fenced: int
     expired: int
+    polled: int
 
 
 class ThroughputResponse(Struct, frozen=True):
@@ -88,6 +92,7 @@ def point_response(point: Point) -> PointResponse:
         recovered=point.recovered,
         fenced=point.fenced,
         expired=point.expired,
+        polled=point.polled,
     )
 
 

@@ -31,6 +31,7 @@ from leaseforge_control.incidents.failure_rules import find_spikes
 from leaseforge_control.incidents.families import find_child_errors
 from leaseforge_control.incidents.model import ERROR_WINDOW, Incident, Signals
 from leaseforge_control.incidents.outages import find_failing_types
+from leaseforge_control.incidents.recount import recount_failing_types
 from leaseforge_control.incidents.reminders import find_older_since
 from leaseforge_control.incidents.storage_rules import RESTART_LOSS, describe_failover, describe_restart
 from leaseforge_control.incidents.store import find_stored
@@ -87,6 +88,9 @@ class IncidentMonitor:
                     await self._read(snapshot)
         self._older_since = find_older_since(snapshot, self._older_since)
         signals = replace(self._signals, journal_error=self._journal_error(), older_workers_since=self._older_since)
+        if signals.failing_types:
+            failing_types = await self._store.run(recount_failing_types(signals.failing_types, snapshot))
+            signals = replace(signals, failing_types=failing_types)
         new_failures = sum(group.size for group in signals.error_groups if group.is_new)
         incidents = rules.find_incidents(snapshot, signals)
         expired = {queue: each.count for queue, each in signals.expired.items()}

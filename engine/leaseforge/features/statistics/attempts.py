@@ -12,6 +12,7 @@ from leaseforge.store.call import Call, script_call
 
 _STEP_S = int(BucketSize.TEN_SECONDS)
 _BUCKETS = FAILURE_WINDOW_S // _STEP_S
+_WINDOW = (("step", _STEP_S), ("buckets", _BUCKETS), ("ago_s", 0))
 _FIELDS = ("errored", "completed", "failed", "waited", "dead")
 
 
@@ -53,4 +54,17 @@ def attempts_call(queue: str, job_types: Sequence[str]) -> Call[list[Attempts]]:
         return found
 
     fields = [f"{field}:{job_type}" for job_type in job_types for field in _FIELDS]
-    return script_call("read_statistics", queue, (("step", _STEP_S), ("buckets", _BUCKETS), ("ago_s", 0)), read, fields)
+    return script_call("read_statistics", queue, _WINDOW, read, fields)
+
+
+def error_share_call(queue: str) -> Call[float | None]:
+    """Reads `errors / total` of all types of a queue together. None without attempts."""
+    ends = ("completed", "failed", "snoozed", "suspended", "continued")
+    fields = (*ends, "polled")
+
+    def read(raw: Sequence[Any]) -> float | None:
+        sums = {field: sum(int_or_zero(row[column]) for row in raw[1] if row) for column, field in enumerate(fields)}
+        total = sum(sums[end] for end in ends)
+        return (sums["failed"] - sums["polled"]) / total if total else None
+
+    return script_call("read_statistics", queue, _WINDOW, read, fields)

@@ -25,7 +25,7 @@ from leaseforge.model.validation import check_queue_name
 from leaseforge.store.call import Arg, Call, Pause, Pipeline, Plan, script_call
 from leaseforge.store.leader import elect_leader
 
-SERIES = ("enqueued", "completed", "failed", "retried", "dead", "recovered", "fenced", "expired")
+SERIES = ("enqueued", "completed", "failed", "retried", "dead", "recovered", "fenced", "expired", "polled")
 DURATION_CLASSES = 128
 """Four classes for each doubling, so that a slowdown of 20% is visible."""
 _WIDE_WAIT_CLASSES = 32
@@ -69,6 +69,13 @@ class Point:
     recovered: int
     fenced: int
     expired: int = 0
+    polled: int = 0
+    """The part of `failed` in which the task only asked for another attempt. Earlier releases do not count it."""
+
+    @property
+    def errored(self) -> int:
+        """The attempts that ended with an error."""
+        return self.failed - self.polled
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +97,7 @@ class TypeStatistics:
     wait: tuple[int, ...]
     run: tuple[int, ...]
     expired: int = 0
+    polled: int = 0
 
 
 def step_for(seconds: int) -> BucketSize:
@@ -228,6 +236,7 @@ def _sum(left: TypeStatistics, right: TypeStatistics) -> TypeStatistics:
         wait=tuple(a + b for a, b in zip(left.wait, right.wait, strict=True)),
         run=tuple(a + b for a, b in zip(left.run, right.run, strict=True)),
         expired=left.expired + right.expired,
+        polled=left.polled + right.polled,
     )
 
 
@@ -364,6 +373,7 @@ def read_type_fields(fields: Mapping[str, int]) -> list[TypeStatistics]:
             wait=tuple(by_type[name]["wait"]),
             run=tuple(by_type[name]["run"]),
             expired=fields.get(f"expired:{name}", 0),
+            polled=fields.get(f"polled:{name}", 0),
         )
         for name in sorted(names)
     ]

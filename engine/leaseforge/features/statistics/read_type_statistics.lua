@@ -7,7 +7,7 @@
 -- ARGV[1] step    int length of a bucket in seconds: 10, 300, 3600, 86400
 -- ARGV[2] newest  int the newest of the buckets (Unix time / step), or -1 for the current one
 -- ARGV[3] buckets int number of buckets, 1 to 4, or up to 6 of 10 s
--- returns newest, fields and sums: completed:<type>, failed:<type>, errored:<type>, waited:<type>, dead:<type>, expired:<type>, wait:<class>:<type>, run:<class>:<type>; the values of `types`
+-- returns newest, fields and sums: completed:<type>, failed:<type>, errored:<type>, polled:<type>, waited:<type>, dead:<type>, expired:<type>, wait:<class>:<type>, run:<class>:<type>; the values of `types`
 -- flags no-writes
 -- uses queue
 local function read_type_statistics(K, A)

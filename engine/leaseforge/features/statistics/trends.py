@@ -41,7 +41,10 @@ _LATE_S = 120
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """Counts and percentiles. `failed` counts attempts, the others jobs. A percentile is None without measurements."""
+    """Counts and percentiles. A percentile is None without measurements.
+
+    `failed` counts attempts, and `polled` those of them that had no error. The others count jobs.
+    """
 
     completed: int = 0
     failed: int = 0
@@ -51,6 +54,12 @@ class Summary:
     wait_p50_ms: float | None = None
     wait_p95_ms: float | None = None
     expired: int = 0
+    polled: int = 0
+
+    @property
+    def errored(self) -> int:
+        """The attempts that ended with an error."""
+        return self.failed - self.polled
 
     @property
     def finished(self) -> int:
@@ -239,4 +248,14 @@ def _summarise_types(fields: Mapping[str, int]) -> dict[str, Summary]:
 def _summarise(counts: TypeStatistics) -> Summary:
     percentiles = (quantile(classes, fraction) for classes in (counts.run, counts.wait) for fraction in (0.5, 0.95))
     run_p50, run_p95, wait_p50, wait_p95 = (None if ms is None else round(ms, 1) for ms in percentiles)
-    return Summary(counts.completed, counts.failed, counts.dead, run_p50, run_p95, wait_p50, wait_p95, counts.expired)
+    return Summary(
+        counts.completed,
+        counts.failed,
+        counts.dead,
+        run_p50,
+        run_p95,
+        wait_p50,
+        wait_p95,
+        counts.expired,
+        counts.polled,
+    )

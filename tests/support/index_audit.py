@@ -16,6 +16,8 @@ def index_problems(seen: Snapshot, index: Mapping[str, Mapping[str, int]]) -> li
     listed = seen.places_by_id()
     records = {job_id: record for job_id, record in seen.records.items() if job_id in listed}
     expected["type_counts"] = dict(Counter(f"{record['state']}:{record['type']}" for record in records.values()))
+    # The mark of a type with steps outlives its jobs, and earlier releases do not write it.
+    expected["type_counts"] |= {field: 1 for field in index.get("type_counts", {}) if field.startswith("steps:")}
     for job_id, record in records.items():
         names = [f"tag:{tag}" for field in ("tags", "search") for tag in json.loads(record.get(field, "[]"))]
         names += [f"{kind}:{record[field]}" for field, kind in _KINDS.items() if field in record]

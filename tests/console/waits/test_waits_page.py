@@ -9,20 +9,23 @@ from types import SimpleNamespace
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job
 from leaseforge.core.transitions.steps import decide_step
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.search.reindex import reindex_queue
 from leaseforge.features.waits import queries
 from leaseforge.model.jobs import JobState
 from leaseforge.model.steps import StepKind, StepState
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.audit.entries import Step, decode
 from leaseforge_auth.audit.store import read_newest_entries
+from leaseforge_console.waits import views
 from leaseforge_control.background import wait_counter
 from tests.console.browsing import words
 from tests.control.actions.limited import check_refusal, limit_root
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
-from tests.support.steps import start, steps_of, suspend
+from tests.support.steps import save, start, steps_of, suspend
 
 
 @pytest.fixture
@@ -202,3 +205,66 @@ def test_a_queue_without_steps_is_not_read(queue, monkeypatch):
     assert queue.run(queries.scan_waits_call(queue.name, b"", b"")) == [[], []]
     add_waits(queue, 1, StepKind.SLEEP)
     assert queue.run(queries.scan_waits_call(queue.name, b"", b""))[0]
+
+
+def end_after_a_step(queue, job_type, outcome, **settlement):
+    job = start(queue, type=job_type)
+    save(queue, job, "refund")
+    queue.settle(job, outcome, **settlement)
+    return job.id
+
+
+async def test_a_type_is_listed_for_as_long_as_it_has_a_job(viewer, queue):
+    job_id = end_after_a_step(queue, "collect", Outcome.COMPLETE)
+    queue.add(type="plain")
+
+    page = await viewer.text("/console/workflows")
+    queue.run(delete_job(job_id))
+
+    assert "collect line No job waits at a step 0 0 0 0 1" in page
+    assert "plain" not in page
+    assert "No workflows" in await viewer.text("/console/workflows")
+
+
+async def test_a_rare_type_is_listed_among_the_jobs_of_a_busy_queue(viewer, queue, monkeypatch):
+    end_after_a_step(queue, "collect", Outcome.FAIL, delay_ms=60_000)
+    queue.settle(start(queue, type="plain"), Outcome.FAIL, delay_ms=3_600_000)
+    monkeypatch.setattr(queries.limits, "CHUNK", 1)
+
+    assert "collect line No job waits at a step 0 0 1 0 0" in await viewer.text("/console/waits")
+
+
+@pytest.mark.parametrize("is_marked", [True, False], ids=["this release", "an earlier worker"])
+async def test_a_type_in_trouble_comes_first_and_links_to_one_of_its_jobs(viewer, queue, is_marked):
+    add_waits(queue, 1, StepKind.APPROVAL, job_type="ask")
+    ids = [end_after_a_step(queue, "collect", Outcome.FAIL, delay_ms=delay) for delay in (60_000, 90_000)]
+    if not is_marked:
+        assert queue.raw.hdel(queue.key("type_counts"), "steps:collect")
+
+    page = (await viewer.get("/console/waits")).text
+
+    assert "collect line after refund One of the retrying jobs 0 0 2 0 0 ask line" in words(page)
+    assert f'href="/console/jobs/{ids[1]}"' in page
+
+
+async def test_each_branch_has_its_own_line_and_pages_lose_none(viewer, queue, monkeypatch):
+    for wait, steps in (("by air", 2), ("by sea", 3)):
+        job = start(queue, type="ship")
+        for number in range(steps):
+            save(queue, job, f"step {number}")
+        suspend(queue, job, StepKind.SIGNAL, wait)
+
+    page = (await viewer.get("/console/waits")).text
+    monkeypatch.setattr(views, "PAGE_SIZE", 1)
+
+    assert re.findall(r'class="path">\s*<span[^>]*"(\d) steps done"', page) == ["2", "3"]
+    assert "ship line 1 by sea" in await viewer.text("/console/waits?offset=1")
+
+
+async def test_reindex_lists_a_type_whose_jobs_an_earlier_release_has_completed(viewer, queue):
+    end_after_a_step(queue, "collect", Outcome.COMPLETE)
+    assert queue.raw.hdel(queue.key("type_counts"), "steps:collect")
+
+    queue.run(reindex_queue(queue.name))
+
+    assert "collect line" in await viewer.text("/console/waits")

@@ -21,7 +21,6 @@ local function size_or_delete(key, reply)
 end
 
 local function replace_counts(K, state, types)
-  size_or_delete(K.type_counts, redis.pcall('HLEN', K.type_counts))
   for _, field in ipairs(redis.call('HKEYS', K.type_counts)) do
     if string.sub(field, 1, #state + 1) == state .. ':' then
       redis.call('HDEL', K.type_counts, field)
@@ -51,6 +50,7 @@ local function reindex_jobs(K, A)
   local totals = table.concat(redis.call('HGETALL', K.counts), ' ')
   local progress = A[2] ~= '' and cmsgpack.unpack(A[2]) or { cursor = '0', seen = 0, types = {}, totals = totals }
   local cursor, found = unpack(redis.call('ZSCAN', K.set, progress.cursor, 'COUNT', A[3]))
+  size_or_delete(K.type_counts, redis.pcall('HLEN', K.type_counts))
   for i = 1, #found, 2 do
     local id = state == 'ready' and entry_id(found[i]) or found[i]
     local job = read_indexed(id)
@@ -59,6 +59,9 @@ local function reindex_jobs(K, A)
       progress.types[job_type] = (progress.types[job_type] or 0) + 1
       indexed = indexed + 1
       index_job(id, job, text(int_or_zero(job.created_at)))
+      if redis.call('HGET', record_key(id), 'step') then
+        note_steps_in_type(job_type)
+      end
       local group = state == 'dead' and redis.call('HGET', record_key(id), 'fp')
       if group then
         index_add('error:' .. group, id, found[i + 1])

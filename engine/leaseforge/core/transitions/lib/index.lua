@@ -34,6 +34,11 @@ local function write_type_count(job_type, state, change)
   end
 end
 
+-- The field stays when the last job of the type is gone. Only the tasks of workers add one, so there are few.
+local function note_steps_in_type(job_type)
+  ignore_damage(redis.pcall('HSET', PREFIX .. 'type_counts', 'steps:' .. (job_type or 'unknown'), '1'))
+end
+
 local function flush_type_counts()
   for job_type, states in pairs(state_changes) do
     for state, change in pairs(states) do

@@ -47,6 +47,6 @@ async def test_large_batch_shows_its_open_member_first(operator, store):
 
     page = (await operator.get(f"/console/jobs/{then.id}")).text
 
-    assert re.findall(r'<li id="related-([^"]+)"', page)[0] == oldest.id
+    assert re.findall(r' id="related-([^"]+)"', page)[0] == oldest.id
     [link] = re.findall(r'href="([^"]+)">1 left<', page)
     assert re.findall(r'<tr id="job-([^"]+)"', (await operator.get(html.unescape(link))).text) == [oldest.id]

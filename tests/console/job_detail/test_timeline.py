@@ -1,5 +1,6 @@
 """The one timeline of a job: its axis, its children and relatives, and the Retry that it leads to."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -9,14 +10,14 @@ from leaseforge.core.transitions.steps import review_signal_call, signal_job
 from leaseforge.core.transitions.worker import Outcome, log_call
 from leaseforge.features.search.family import FamilyMember
 from leaseforge.model.jobs import JobState
-from leaseforge.model.steps import StepKind
+from leaseforge.model.steps import StepError, StepKind
 from leaseforge_console.job_detail.relatives import choose_relatives
 from leaseforge_console.job_detail.timeline import Row, place_bars
 from leaseforge_worker.jobs.buffers import ProgressBuffer
 from tests.console.browsing import words
 from tests.console.sample import ago, job
 from tests.support.live_queue import LiveQueue
-from tests.support.steps import start, start_children, steps_of, suspend
+from tests.support.steps import save, start, start_children, steps_of, suspend
 
 
 @pytest.fixture
@@ -117,3 +118,39 @@ async def test_lines_that_the_worker_dropped_are_counted_after_their_notice_is_t
         buffer.confirm_update()
 
     assert "Log, 200 lines, 52 earlier lines dropped" in await operator.text(f"/console/jobs/{running.id}")
+
+
+@pytest.mark.parametrize(("steps", "summaries"), [(7, []), (8, ["6 finished steps"])])
+async def test_a_run_of_finished_steps_collapses_in_place(operator, queue, steps, summaries):
+    running = start(queue)
+    for number in range(steps):
+        save(queue, running, f"page {number}")
+
+    page = (await operator.get(f"/console/jobs/{running.id}")).text
+
+    assert re.findall(r"\d+ finished steps", page) == summaries
+    assert page.count('id="step-') == steps
+
+
+async def test_steps_that_do_not_collapse_have_pages_and_the_newest_come_first(operator, queue):
+    running = start(queue)
+    for number in range(80):
+        save(queue, running, f"page {number}", StepError("OSError", "down") if number < 60 else b"1")
+
+    page = (await operator.get(f"/console/jobs/{running.id}")).text
+
+    assert page.count('id="step-') == 50
+    assert "13 to 80 of 80 steps" in page
+    assert '?steps=61">18 finished steps' in page
+
+
+async def test_a_job_without_steps_collapses_repeated_errors_and_shows_a_new_one(operator, queue):
+    job_id = queue.add()
+    for message in [*["down"] * 7, "refused"]:
+        queue.settle(queue.claim_one(), Outcome.FAIL, delay_ms=60_000, error_kind="OSError", error_message=message)
+        queue.make_due(job_id)
+
+    page = (await operator.get(f"/console/jobs/{job_id}")).text
+
+    assert "4 attempts with the same error" in page
+    assert "OSError: refused" in page.partition('<details id="run-')[2].partition("</ol>")[2]

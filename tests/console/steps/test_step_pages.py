@@ -180,7 +180,7 @@ async def test_history_numbers_only_the_failures_of_the_current_step(operator, q
     assert text.index("Attempt failed") < text.index(" charge ") < text.index("Attempt 1 ") < text.index("Next attempt")
 
 
-async def test_a_thousand_steps_have_pages_and_the_newest_come_first(operator, queue):
+async def test_a_thousand_steps_collapse_to_a_link_that_opens_their_pages(operator, queue):
     job = start(queue)
     for number in range(1, MAX_STEPS + 1):
         save(queue, job, f"page-{number}.")
@@ -188,6 +188,9 @@ async def test_a_thousand_steps_have_pages_and_the_newest_come_first(operator, q
 
     newest, first = await operator.get(page), await operator.text(f"{page}?steps=0")
 
-    assert ("951 to 1,000 of 1,000 steps" in newest.text, "?steps=900" in newest.text) == (True, True)
+    assert '?steps=1">998 finished steps' in newest.text
+    assert newest.text.count('id="step-') == 2
+    assert "1 to 50 of 1,000 steps" in first
+    assert "finished steps" not in first
     assert words(newest.text).index("page-1000.") < words(newest.text).index("Running for")
     assert ("page-50." in first, "page-51." in first) == (True, False)

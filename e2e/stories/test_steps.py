@@ -32,11 +32,14 @@ def test_an_order_is_rejected_retried_from_its_approval_and_approved(visit, prod
     expect(page.locator(f"#job-{job.id}")).to_contain_text("Ship order 4700 to <b>globex</b>")
     console.watch.check_widths()
     page.locator(f"#job-{job.id} a.row").click()
+    expect(steps.get_by_role("link", name="reserve item 5")).to_be_hidden()
+    steps.get_by_text("8 finished steps").click()
     steps.get_by_role("link", name="Reject…").click()
     dialog.get_by_label("Reason").fill("over the credit limit")
     dialog.get_by_role("button", name="Reject").click()
     expect(steps).to_contain_text("Rejected by anna: over the credit limit")
     expect(page.locator("#result")).to_contain_text("declined")
+    expect(steps.get_by_role("link", name="reserve item 5")).to_be_visible()  # updates leave it open
 
     steps.get_by_label("Actions for ask a manager").click()
     steps.get_by_role("link", name="Retry from here…").click()

@@ -13,6 +13,7 @@ import msgspec
 from leaseforge import AsyncSteps, Context, task
 
 FAULTY_BANK = "northbank"
+_CARRIERS = ("road", "rail", "sea", "air")
 
 
 class Order(msgspec.Struct):
@@ -70,12 +71,15 @@ async def send_mail(_ctx: Context, _mail: dict[str, Any]) -> None:
     await _work(0.2)
 
 
-@task(name="shop.fulfil_large_order", queue="shop-wholesale", search=["order", "customer"])
+@task(name="shop.fulfil_large_order", queue="shop-wholesale", search=["order", "customer"], retry_delay=0.5)
 async def fulfil_large_order(ctx: Context, order: Order) -> str:
     """Asks a person before it ships. A restart or a wait repeats no finished step."""
     steps = AsyncSteps(ctx)
-    await steps.run("reserve stock", _call_service, {"pallets": 3})
-    await steps.run("check credit", _call_service, {"rating": "B", "limit": "10000.00"})
+    for item in range(1, 11):
+        await steps.run(f"reserve item {item}", _work, 0.1)
+    await steps.run("check credit", _check_credit, is_slow=ctx.attempt == 1)
+    prices = await steps.map("compare carriers", [request_quote.job(carrier) for carrier in _CARRIERS])
+    await steps.run("plan delivery", _call_service, {"pallets": 3, "price": min(prices)})
     question = f"Ship order {order.order} to {order.customer} for {order.amount} EUR?"
     if not await steps.approval("ask a manager", question, timeout=timedelta(days=2)):
         await steps.run("release stock", _call_service, {"pallets": 3})
@@ -95,6 +99,13 @@ async def ship_order(ctx: Context, order: Order) -> str:
     tracking_number = await steps.wait_for("picked up", str, timeout=timedelta(days=2))
     await steps.run("tell the customer", _call_service, {"tracking_number": tracking_number})
     return tracking_number
+
+
+@task(name="shop.request_quote", queue="shop-wholesale", search=["carrier"])
+async def request_quote(carrier: str) -> int:
+    """Asks a carrier for its price."""
+    await _work(1)
+    return 200 + 90 * _CARRIERS.index(carrier)
 
 
 @task(name="shop.print_label", queue="shop-wholesale", search=["order"])
@@ -138,6 +149,13 @@ async def _send_part(*, is_lost: bool) -> None:
     await reply.wait()  # has no timeout
 
 
+async def _check_credit(*, is_slow: bool) -> dict[str, str]:
+    await _work(0.5)
+    if is_slow:
+        raise TimeoutError("the credit agency did not answer")
+    return {"rating": "B", "limit": "10000.00"}
+
+
 async def _call_service(reply: dict[str, Any]) -> dict[str, Any]:
     await _work(0.3)
     return reply
@@ -152,6 +170,7 @@ TASKS = (
     charge_card,
     fulfil_large_order,
     ship_order,
+    request_quote,
     print_label,
     send_mail,
     report_newsletter,

@@ -6,15 +6,17 @@ hours. Queues, running jobs and workers are created with normal calls.
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.queue_actions import configure_queue
-from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
 from leaseforge.features.workers.model import ReportedJob, WorkerReport, WorkerState
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.keys import queue_key
+from leaseforge.model.steps import StepKind, Wait
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
 
@@ -143,9 +145,11 @@ def fill_queue(raw: Any, queue: str, state: str, count: int, *, number: int = 0,
 
 
 def populate(store: SyncStore, raw: Any, population: Population) -> None:
-    """Fills an empty server."""
+    """Fills an empty server. Every tenth queue also gets jobs that wait at a step."""
     store.run(publish_search_fields({"type-0": ["order", "customer"]}))
     for number, queue in enumerate(population.names()):
+        if number % 10 == 0:
+            _suspend_jobs(store, queue, population.jobs // population.queues // 50)
         _run_jobs(store, queue, population.running)
         store.run(configure_queue(queue, {"keep": 10_000_000, "dead_keep": 10_000_000}))
         for state, share in population.shares.items():
@@ -192,3 +196,14 @@ def _run_jobs(store: SyncStore, queue: str, count: int) -> None:
     for number, left in enumerate(range(count, 0, -100), 1):
         want = min(100, left)
         store.run(exchange_call(queue, run_id="w", number=number, lease_ms=_LEASE_MS, want=want, settlements=[]))
+
+
+def _suspend_jobs(store: SyncStore, queue: str, count: int) -> None:
+    """Adds up to 100 jobs of three types that wait for a signal."""
+    jobs = [new_job(f"workflow-{number % 3}", queue=queue) for number in range(min(max(count, 1), 100))]
+    store.run(enqueue_jobs(jobs))
+    exchange = partial(exchange_call, queue, run_id="steps", lease_ms=_LEASE_MS)
+    claims = store.run(exchange(number=1, want=len(jobs), settlements=[])).claimed
+    wait = Wait(StepKind.SIGNAL, "paid", _SPAN_MS)
+    settlements = [Settlement(claim.id, claim.token, Outcome.SUSPEND, wait=wait) for claim in claims]
+    store.run(exchange(number=2, want=0, settlements=settlements))

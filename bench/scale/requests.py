@@ -128,7 +128,7 @@ def console_paths(_client: httpx.Client, population: Population) -> Iterator[str
     paths = (
         *("", "/queues", f"/queues/{queue}", "/jobs", f"/jobs/{job}", "/failed", f"/failed?q=queue:{queue}"),
         *("/workers", f"/workers/host-{population.workers // 2:03}", "/metrics", "/system", "/incidents"),
-        *("/leases", "/delayed"),
+        *("/leases", "/delayed", "/waits"),
         *("/schedules", "/operations", "/audit", "/users", "/tokens", "/jobs/new", f"/search?q={queue[:-1]}"),
         *(f"/jobs?q={search}" for search in searches),
     )

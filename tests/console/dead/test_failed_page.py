@@ -82,7 +82,7 @@ def test_switch_to_jobs_keeps_the_search(search, query):
 
 
 async def test_dead_letters_have_their_usual_address(viewer):
-    assert "Dead letters Jobs that failed" in await viewer.text("/console/dlq")
+    assert "Dead letters Jobs without attempts left" in await viewer.text("/console/dlq")
 
 
 @pytest.mark.parametrize(("search", "title"), [("", "Retry 2 dead jobs?"), ("queue:mail", "Retry 1 dead job?")])

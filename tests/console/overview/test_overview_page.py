@@ -160,7 +160,7 @@ async def test_expired_jobs_are_still_counted_after_they_are_marked_as_known(ope
     assert "Expired 25 last hour" in queue
     assert "Expired 25" in queue.partition("Throughput")[2]
     assert "Most echo jobs expire" not in await operator.text("/console")
-    assert "Running normally sms 25 jobs expired in the last hour" in await operator.text("/console/queues")
+    assert "No incident sms 25 jobs expired in the last hour" in await operator.text("/console/queues")
     assert "Marked as known by operator. Known" in await operator.text("/console/incidents")
 
 

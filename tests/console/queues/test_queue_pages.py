@@ -200,7 +200,7 @@ async def test_queue_with_an_incident_does_not_run_normally(viewer: Visitor, sto
     text = await viewer.text("/console/queues")
 
     assert "Needs attention billing echo failed" in text
-    assert "Running normally" not in text
+    assert "No incident" not in text
     assert "echo failed. New error in billing. ValueError: no such address See errors" in await viewer.text(
         "/console/queues/billing"
     )

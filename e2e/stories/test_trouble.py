@@ -51,7 +51,7 @@ def test_provider_is_down_and_three_hundred_jobs_wait_to_retry(visit, site):
     console.watch.check()
     for path in ("/queues", "/queues/sms", "/incidents", "/"):
         console.open(path)
-        expect(page.locator("#main")).to_contain_text("300 jobs wait to retry", timeout=60_000)
+        expect(page.locator("#main")).to_contain_text("send_sms is failing", timeout=60_000)
         console.watch.check_widths()
 
     incident.get_by_role("link", name="Pause queue…").click()

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from importlib.util import find_spec
 
 from leaseforge.model.config import boolean, setting
+from leaseforge.model.errors import FieldProblem, SettingsError
 from leaseforge.model.packages import install_command
 
 _PACKAGES = (
@@ -11,14 +12,6 @@ _PACKAGES = (
     "opentelemetry.exporter.otlp.proto.grpc",
     "opentelemetry.exporter.otlp.proto.http",
 )
-
-
-def parse_enabled(text: str) -> bool:
-    """Parses true or false. Raises ValueError for true if the packages of the extra `otel` are not installed."""
-    is_enabled = boolean(text)
-    if is_enabled and not has_packages():
-        raise ValueError(f"needs packages that are not installed: {install_command('otel')}")
-    return is_enabled
 
 
 def has_packages() -> bool:
@@ -36,8 +29,8 @@ class TracingSettings:
     enabled: bool = setting(
         "OTEL_TRACING_ENABLED",
         default=False,
-        parse=parse_enabled,
-        help="record traces and send them to an OpenTelemetry collector; needs an endpoint too",
+        parse=boolean,
+        help="record traces; they go to the endpoint, or else to the tracer provider of a worker's program",
     )
     base_endpoint: str = setting(
         "OTEL_EXPORTER_OTLP_ENDPOINT",
@@ -60,9 +53,19 @@ class TracingSettings:
         help="the same for traces only",
     )
 
+    def __post_init__(self) -> None:
+        if self.is_on and not has_packages():
+            message = f"needs packages that are not installed: {install_command('otel')}"
+            raise SettingsError([FieldProblem("OTEL_TRACING_ENABLED", message)])
+
+    @property
+    def uses_program_provider(self) -> bool:
+        """True if a worker records its spans with the program's tracer provider."""
+        return self.enabled and not self.endpoint
+
     @property
     def is_on(self) -> bool:
-        """True if traces are recorded."""
+        """True if Leaseforge sends traces to the endpoint."""
         return self.enabled and bool(self.endpoint)
 
     @property

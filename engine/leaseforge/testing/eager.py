@@ -14,6 +14,7 @@ from leaseforge.client import Client, plans, results
 from leaseforge.model.errors import JobFailed, JobNotFound
 from leaseforge.model.job_request import NO_PAYLOAD, JobOrId
 from leaseforge.model.jobs import Job, JobOptions, JobRef, JobState, NewJob, Seconds
+from leaseforge.observability import tracing
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.tasks.definition import AnyTask, build_job
 from leaseforge.tasks.django_connections import pass_on_shared_connections, share_async_connections, share_connections
@@ -82,6 +83,8 @@ class EagerClient(Client):
     def _create_variables(self) -> Context:
         variables = copy_context() if self._copies_variables else Context()
         pass_on_shared_connections(variables)
+        if not self._copies_variables and (span := tracing.current_span()) and tracing.read_program_settings().enabled:
+            variables.run(tracing.enter_span, *span)
         return variables
 
     def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:

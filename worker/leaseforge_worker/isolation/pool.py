@@ -299,6 +299,8 @@ class ChildPool:
         child.lease_until = _lease_until(job)
         claim = msgspec.structs.replace(job.claim, token="")  # a child process cannot settle its job
         trace = job.trace.carried if job.trace else ("", "")
+        if not job.trace and self._begin.is_tracing:  # only the child may have a tracer provider
+            trace = claim.traceparent or "", claim.tracestate or ""
         child.send(Run(claim, child.isolation, child.lease_until, trace, job.policy.max_attempts if job.policy else 0))
         self._started(job)
         if self._renewal_timer is None:

@@ -3,13 +3,19 @@
 import time
 from typing import TYPE_CHECKING
 
+import structlog
+
+from leaseforge.observability import log_events, tracing
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge_worker.monitoring.clock import Clock
 from leaseforge_worker.monitoring.metrics import WorkerMetrics
 from leaseforge_worker.monitoring.redis_status import RedisStatus
 
 if TYPE_CHECKING:
+    from leaseforge.observability.tracing_sdk import Recording
     from leaseforge_worker.jobs.tracing import JobTraces
+
+log = structlog.get_logger()
 
 
 class Monitor:
@@ -32,3 +38,14 @@ class Monitor:
         self.metrics = WorkerMetrics(types=types)
         self.heartbeats = LoopHeartbeats(clock)
         self.redis_status = RedisStatus(clock)
+
+
+def create_traces(recording: "Recording | None", run_id: str) -> "JobTraces | None":
+    """Returns the recorder of a worker's spans. Without a `recording`, it needs the program's tracer provider."""
+    if recording is None and not tracing.has_provider():
+        reason = "set OTEL_EXPORTER_OTLP_ENDPOINT, or set a tracer provider before the worker starts"
+        log.warning(log_events.TRACING_OFF, reason=reason)
+        return None
+    from leaseforge_worker.jobs.tracing import JobTraces  # needs OpenTelemetry
+
+    return JobTraces(recording, run_id)

@@ -93,3 +93,9 @@ def test_the_address_of_traces_needs_a_place_for_the_trace() -> None:
     ):
         with pytest.raises(SettingsError, match="LEASEFORGE_TRACE_URL"):
             ServerSettings.read(secret | {"LEASEFORGE_TRACE_URL": text})
+
+
+def test_the_provider_of_a_program_needs_no_exporter_packages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("leaseforge.observability.tracing_settings.has_packages", lambda: False)
+
+    assert read_settings(TracingSettings, ON).uses_program_provider

@@ -18,7 +18,7 @@ IMAGE_TESTS := tests/deploy/test_image_build.py tests/deploy/test_compose_contai
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # What the tests with the mark `system` need, by the names in .ci/ensure.
-PROGRAMS := compose control-plane crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis shell-tools traefik
+PROGRAMS := compose control-plane crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis sentry2 shell-tools traefik
 export UV_NO_PROGRESS := 1
 # Tests start hundreds of processes. Without compiled modules each takes three times as long to start.
 export PYTHONDONTWRITEBYTECODE :=

@@ -72,6 +72,7 @@ nav:
       - guides/schedules.md
       - guides/steps.md
       - guides/batches.md
+      - guides/context.md
       - guides/fairness.md
       - guides/apis.md
       - guides/frameworks.md

@@ -17,7 +17,9 @@ GENERATED = [
 ]
 
 
-@pytest.mark.parametrize("module", ["leaseforge", "leaseforge.testing", "leaseforge.django", "leaseforge.sqlalchemy"])
+@pytest.mark.parametrize(
+    "module", ["leaseforge", "leaseforge.testing", "leaseforge.django", "leaseforge.sqlalchemy", "leaseforge.sentry"]
+)
 def test_every_public_name_is_in_the_api_reference(module: str) -> None:
     public = {f"{module}.{name}" for name in importlib.import_module(module).__all__}
 

@@ -60,7 +60,7 @@ def test_search_guide_finds_a_job_and_its_family(client: Client, capsys: pytest.
 
 
 def test_tracing_guide_enqueues_a_follow_up() -> None:
-    [declare] = sources("operations/tracing.md", "python")
+    declare = sources("operations/tracing.md", "python")[0]
 
     assert [job.type for job in run_task(run(declare)["charge"].job(7)).follow_ups] == ["send_receipt"]
 

@@ -14,7 +14,7 @@ from leaseforge.client import Client, plans, results
 from leaseforge.model.errors import JobFailed, JobNotFound
 from leaseforge.model.job_request import NO_PAYLOAD, JobOrId
 from leaseforge.model.jobs import Job, JobOptions, JobRef, JobState, NewJob, Seconds
-from leaseforge.observability import tracing
+from leaseforge.observability import sentry, tracing
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.tasks.definition import AnyTask, build_job
 from leaseforge.tasks.django_connections import pass_on_shared_connections, share_async_connections, share_connections
@@ -62,7 +62,7 @@ class EagerClient(Client):
                 _run_in_new_loop(self._run_async(attempt))
             else:
                 with share_connections():
-                    self._create_variables().run(attempt.call)
+                    self._create_variables(attempt).run(attempt.call)
         return job.finish(raises=self._raises)
 
     async def aenqueue(self, new_job: NewJob[Out], /) -> JobRef[Out]:
@@ -74,17 +74,19 @@ class EagerClient(Client):
 
     async def _run_async(self, attempt: EagerAttempt) -> None:
         async with share_async_connections():
-            variables = self._create_variables()
+            variables = self._create_variables(attempt)
             if attempt.task.is_async:
                 await asyncio.create_task(attempt.acall(), context=variables)
             else:
                 await asyncio.to_thread(variables.run, attempt.call)
 
-    def _create_variables(self) -> Context:
+    def _create_variables(self, attempt: EagerAttempt) -> Context:
         variables = copy_context() if self._copies_variables else Context()
         pass_on_shared_connections(variables)
-        if not self._copies_variables and (span := tracing.current_span()) and tracing.read_program_settings().enabled:
-            variables.run(tracing.enter_span, *span)
+        if not self._copies_variables:  # a copy already has the caller's traces
+            variables.run(sentry.continue_trace, attempt.claimed.claim)
+            if (span := tracing.current_span()) and tracing.read_program_settings().enabled:
+                variables.run(tracing.enter_span, *span)
         return variables
 
     def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:

@@ -10,6 +10,8 @@ from functools import partial
 from queue import SimpleQueue
 
 from leaseforge.core.transitions.worker import Settlement
+from leaseforge.model.carried import read_context, set_values
+from leaseforge.model.claim import Claim
 from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.observability import sentry
@@ -44,19 +46,20 @@ class DeadJobReporter:
         settlement: Settlement,
         raised: _Raised = None,
         variables: Context | None = None,
+        claim: Claim | None = None,
     ) -> None:
         """Queues a report if Sentry or a log handler of the program would get it."""
         # The second logger has the event `job_dead` if the program passes structlog's lines to Python's logging.
         sentry.ignore_loggers(DEAD_JOBS_LOGGER, "leaseforge_worker.claiming.recorder")
         if sentry.is_active() or _is_logged():
-            self.submit(partial(_send, fields, settlement, raised), variables)
+            self.submit(partial(_send, fields, settlement, raised), variables, claim)
 
-    def submit(self, report: _Report, variables: Context | None = None) -> None:
-        """Queues a function that reports a dead job."""
+    def submit(self, report: _Report, variables: Context | None = None, claim: Claim | None = None) -> None:
+        """Queues a function that reports a dead job. With `claim`, it gets the carried values of that job."""
         if self._reports.qsize() >= MAX_WAITING:
             return
-        variables = self._variables.create(None) if variables is None else variables.copy()
-        self._reports.put(partial(variables.run, report))
+        variables = self._variables.create(claim) if variables is None else variables.copy()
+        self._reports.put(partial(variables.run, _call_with_values, report, claim))
         with self._lock, suppress(RuntimeError):  # if the system refuses a thread, the next report tries again
             if self._thread is None:
                 thread = threading.Thread(target=self._run, name="dead-jobs", daemon=True)
@@ -64,10 +67,11 @@ class DeadJobReporter:
                 self._thread = thread
 
     def close(self) -> None:
-        """Waits for the last reports. Blocks: not for the event loop."""
+        """Waits for the last reports and spans. Blocks: not for the event loop."""
         if self._thread is not None:
             self._reports.put(None)
             self._thread.join(CLOSE_S)
+        if self._thread is not None or sentry.has_integration():
             sentry.flush(CLOSE_S)  # the process may end without running `atexit`
 
     def _run(self) -> None:
@@ -77,6 +81,12 @@ class DeadJobReporter:
             except Exception:  # a log handler or filter of the program failed
                 traceback.print_exc(limit=-3)
             del report  # frees the task's variables while waiting
+
+
+def _call_with_values(report: _Report, claim: Claim | None) -> None:
+    if claim is not None:
+        set_values(read_context(claim.context))
+    report()
 
 
 def _is_logged() -> bool:

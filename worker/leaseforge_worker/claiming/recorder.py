@@ -106,10 +106,13 @@ class JobRecorder:
     def _report_end(self, job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
         has_failed = settlement.error_kind and settlement.outcome is not Outcome.SNOOZE
         if has_failed and state is JobState.DEAD and not settlement.is_expected:
-            self.dead_jobs.report(job.log_fields, settlement, job.error, job.variables)
+            has_values = job.variables is not None and not job.isolated  # its handler has run in these variables
+            claim = None if has_values else job.claim
+            self.dead_jobs.report(job.log_fields, settlement, job.error, job.variables, claim)
             if settlement.outcome is Outcome.CRASH and (task := self._tasks.get(job.claim.type)) and task.report_crash:
                 report = with_connections(task.report_crash)
-                self.dead_jobs.submit(partial(report, job.claim.id, job.claim.payload, settlement.error_message))
+                arguments = (job.claim.id, job.claim.payload, settlement.error_message)
+                self.dead_jobs.submit(partial(report, *arguments), claim=claim)
         if self._lines is not None:
             duration_s = job.ended_at - job.started_at if job.ended_at else None
             self._lines.print(job.claim.type, settlement, state, duration_s)

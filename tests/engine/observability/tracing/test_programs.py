@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from tests.engine.observability.tracing.conftest import a_caller, chain
-from tests.support.sentry import LOOPBACK_ONLY
+from tests.support.sentry import FILE_TRANSPORT, LOOPBACK_ONLY, sentry_events, sentry_spans
 
 pytestmark = pytest.mark.slow
 
@@ -57,6 +57,24 @@ job = order.using(traceparent=sys.argv[1]).enqueue()
 Worker([mail, order, render], app=app).run_until_idle(timeout=90)
 job.result(timeout=5)
 print("global:", type(trace.get_tracer_provider()).__name__)
+"""
+WITH_SENTRY = """
+from sentry_sdk.integrations.otlp import OTLPIntegration
+from leaseforge import Worker, task
+from leaseforge.sentry import LeaseforgeIntegration
+import shop
+
+sentry_sdk.init(
+    "http://key@127.0.0.1/1", transport=FileTransport, traces_sample_rate=1.0, auto_enabling_integrations=False,
+    integrations=[LeaseforgeIntegration(), OTLPIntegration(setup_otlp_traces_exporter=False)],
+)
+
+@task(max_attempts=1)
+def fail(): raise ValueError
+
+assert fail.job().context is None
+fail.using(traceparent=sys.argv[1]).enqueue()
+Worker([fail]).run_until_idle()
 """
 EAGER = """
 import sys
@@ -126,3 +144,10 @@ def test_eager_job_stays_in_the_trace_of_its_caller(run, switch, names):
     _, spans = run(EAGER, PROVIDER="import", LEASEFORGE_EAGER="true", OTEL_TRACING_ENABLED=switch)
 
     assert [span.name for span in spans] == names
+
+
+def test_sentry_with_its_otlp_integration_uses_only_the_trace_of_opentelemetry(run, tmp_path):
+    _, spans = run(FILE_TRANSPORT + WITH_SENTRY, PROVIDER="import")
+
+    assert [event["contexts"]["trace"]["trace_id"] for event in sentry_events(tmp_path)] == [spans[0].trace_id]
+    assert not sentry_spans(tmp_path)

@@ -6,6 +6,8 @@ ARG WORKER_IMAGE=leaseforge-worker:1.1.0.dev0
 FROM ${WORKER_IMAGE} AS packages
 USER 0:0
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore
+# With this variable, Python checks the bytecode by hash, so it stays valid when it is copied.
+ENV SOURCE_DATE_EPOCH=315532800
 WORKDIR /build
 RUN ["python3", "-m", "venv", "/build/tools"]
 COPY requirements.txt ./

@@ -100,14 +100,9 @@ def test_an_image_holds_what_it_runs_and_no_more(images: Images, server_image: s
 
 
 def test_a_process_compiles_no_module_at_its_start(images: Images, server_image: str, worker_image: str) -> None:
-    def compiled(image: str, module: str) -> list[str]:
-        ended = images.run(image, ["python3", "-v", "-c", f"import {module}"])
-        assert ended.returncode == 0, ended.stderr[-2000:]
-        return re.findall(r"^# code object from (\S+\.py)$", ended.stderr, re.MULTILINE)
-
-    assert len(compiled(BASE, "asyncio")) > 20
-    assert compiled(worker_image, "leaseforge_worker.main") == []
-    assert compiled(server_image, "leaseforge_api.server.serve") == []
+    assert len(_compiled(images, BASE, "asyncio")) > 20
+    assert _compiled(images, worker_image, "leaseforge_worker.main") == []
+    assert _compiled(images, server_image, "leaseforge_api.server.serve") == []
 
 
 def test_an_image_runs_as_nobody_special_and_writes_nothing(images: Images, worker_image: str) -> None:
@@ -201,6 +196,7 @@ def test_a_task_authors_image_has_tasks_and_their_packages(
 
     assert images.configuration(image)["User"] == "10001:10001"
     assert images.configuration(image)["Cmd"] == ["worker", "mytasks"]
+    assert _compiled(images, image, "greetings, leaseforge_worker.main") == []
     environ = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
     working = start(image, ["leaseforge", "worker", "mytasks"], environ)
     stored = sync_store.run(enqueue_job(new_job("greet", "Ada")))
@@ -211,6 +207,13 @@ def test_a_task_authors_image_has_tasks_and_their_packages(
 
     eventually_sync(completed, within_s=120)
     assert json.loads(sync_store.run(get_job(stored.id)).result or b"") == "hello Ada"
+
+
+def _compiled(images: Images, image: str, module: str) -> list[str]:
+    """Returns the files that Python compiles to import a module."""
+    ended = images.run(image, ["python3", "-v", "-c", f"import {module}"])
+    assert ended.returncode == 0, ended.stderr[-2000:]
+    return re.findall(r"^# code object from (\S+\.py)$", ended.stderr, re.MULTILINE)
 
 
 def _package(source: Path, to: Path) -> None:

@@ -174,3 +174,15 @@ async def test_queues_that_were_paused_together_share_a_row(operator, store):
     assert re.findall(r"(\w+ is|\d queues are) paused", words(page)) == ["3 queues are", "exports is"]
     [dialog] = re.findall(r'href="(/console/selected-queues[^"]+)', page)
     assert "upgrade" in await operator.text(unescape(dialog))
+
+
+def test_a_chart_covers_its_range_although_it_leaves_out_the_unfinished_step():
+    chart = views.finished_chart(sample.throughput(*[10] * 35, 1, step_s=300), sample.throughput(), [])
+
+    assert (chart.drawing.width, chart.span_s) == (35, 3 * 3600)
+
+
+def test_an_hour_has_a_bar_for_each_minute_and_keeps_its_total():
+    chart = views.finished_chart(sample.throughput(*[1] * 360), sample.throughput(), [])
+
+    assert (chart.per_step, chart.legend[0][2]) == ("per minute", "360 in total")

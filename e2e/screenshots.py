@@ -1,6 +1,6 @@
 """Takes the pictures that README.md and docs/operations/console.md show: `make screenshots`.
 
-The overview, Leases, Delayed and the steps show the demo of `make run`. The others need a week of sample data.
+The overview, Leases and the workflows show the demo of `make run`. The others need a week of sample data.
 Compresses the pictures if pngquant is installed.
 """
 
@@ -48,40 +48,29 @@ def take_demo_tour(console: Console) -> None:
     """Waits for the end of the demo's first minute, then saves its pictures."""
     page = console.page
     page.locator(".incident").filter(has_text="is stuck").filter(has_text="1 min").locator(".menu").wait_for()
-    save(page, "overview", height=872)
+    save(page, "overview", height=892)
 
     console.open("/leases")
     page.locator("#leases tbody tr").nth(2).wait_for()
     save(page, "leases", height=540)
 
-    console.open("/delayed")
-    save(page, "delayed", height=740)
-
     console.open("/waits")
-    save(page, "waits", height=440)
-    page.get_by_role("link", name="shop.fulfil_large_order").click()
+    save(page, "waits", height=540)
+    page.get_by_role("link", name="ask a manager").click()
     page.get_by_role("link", name="order 4").click()
     page.get_by_role("link", name="Approve…").wait_for()
-    save(page, "steps", height=640)
+    save(page, "steps", height=896)
 
 
 def take_tour(console: Console, failed_job: str) -> None:
     """Opens each page of the tour and saves its picture."""
     page = console.page
-    console.open("/jobs?q=customer:globex+queue:payments")
-    page.locator("#jobs tr").filter(has_text="KeyError").locator("a.row").first.click()
-    page.get_by_role("region", name="Job preview").wait_for()
-    save(page, "jobs")
-
     console.open(f"/jobs/{failed_job}")
     save(page, "job", height=740)
 
     console.open("/failed")
     page.locator("#errors tr").filter(has_text="KeyError").get_by_role("checkbox").check()
     save(page, "failed", height=540)
-
-    console.open("/schedules")
-    save(page, "schedules", height=640)
 
     console.open("/queues")
     save(page, "queues", height=540)

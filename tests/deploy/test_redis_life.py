@@ -60,7 +60,7 @@ def restore(platform, **options):
 
 
 def finish_upgrade(platform):
-    """Steps 4 and 6 of the upgrade."""
+    """Steps 3 and 5 of the upgrade."""
     if isinstance(platform, Compose):
         platform.paste("./make-secrets\ndocker compose up --build --detach --force-recreate")
     else:

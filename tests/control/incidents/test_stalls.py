@@ -214,6 +214,7 @@ async def test_delayed_first_job_blocks_its_line_but_a_backlog_does_not(store, e
     events.sweep()
 
     assert await find(store, after_s=500) == []
+    events.raw.hset(events.record_key(delayed), "expires_at", 1)  # it blocks until the next check of its line
     [incident] = await find(store, after_s=601)
     assert incident.cause == f"Its first job, work {delayed[:8]}, has not started."
     await store.run(cancel_job(delayed, action_id="op"))

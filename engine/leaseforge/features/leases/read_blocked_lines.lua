@@ -8,24 +8,25 @@
 -- returns per key: id of its first job, its held jobs, since when, 1 if the job runs its first attempt
 -- flags no-writes
 -- uses queue
-local function is_blocking(meta, key, id)
-  if meta['paused:' .. key] or not is_live(id) or redis.call('ZCARD', line_key(key)) < 2 then
-    return false
+
+-- Returns the row of a key, or nil if it does not count.
+local function read_line(meta, key, since)
+  local first, held = peek_line(key), redis.call('ZCARD', PREFIX .. 'held:' .. key)
+  local state, attempts, waits = unpack(first and read_record(first, 'attempts', 'waits') or {})
+  if not state or ENDED[state] or held == 0 or meta['paused:' .. key] or redis.call('ZCARD', line_key(key)) < 2 then
+    return nil
   end
-  local state, attempts, waits = unpack(read_record(id, 'attempts', 'waits'))
-  return attempts or not (state == 'ready' or (waits == 'key' and wait_for_key_rate(meta, key) > 0))
+  if not attempts and (state == 'ready' or (waits == 'key' and wait_for_key_rate(meta, key) > 0)) then
+    return nil
+  end
+  return { first, held, since, state == 'running' and attempts == '1' }
 end
 
 local function read_blocked_lines(K, A)
   local rows = {}
   local found = redis.call('ZRANGE', blocked_lines_key(), '-inf', A[1], 'BYSCORE', 'LIMIT', 0, 200, 'WITHSCORES')
   for i = 1, #found, 2 do
-    local key = found[i]
-    local first, held = peek_line(key), redis.call('ZCARD', PREFIX .. 'held:' .. key)
-    if first and held > 0 and is_blocking(read_meta(), key, first) then
-      local state, attempts = unpack(read_record(first, 'attempts'))
-      rows[#rows + 1] = { first, held, int_or_zero(found[i + 1]), state == 'running' and attempts == '1' }
-    end
+    rows[#rows + 1] = read_line(read_meta(), found[i], int_or_zero(found[i + 1]))
   end
   return rows
 end

@@ -55,6 +55,21 @@ def test_users_of_b508b056_have_every_rule_that_a_start_checks(role):
     assert set(user_rules()[f"leaseforge-{role}"].split()) - {"+acl|dryrun"} <= set(old_rules)
 
 
+@pytest.mark.parametrize("url", ["0e9feda6"], indirect=True)
+def test_order_and_costs_need_no_new_key_or_command(url):
+    with LiveQueue(url("worker")) as worker, Client(url("producer")) as producer, Client(url("reader")) as reader:
+        producer.set_limits(worker.name, key_rate=1)
+        first, held, _ = (
+            producer.enqueue("echo", queue=worker.name, key="a", ordered=True, cost=900) for _ in range(3)
+        )
+        worker.claim(5)
+        assert producer.cancel(held)
+        [key] = reader.held_keys(worker.name)
+        producer.set_limits(worker.name, key_rate=None)
+
+    assert (key.first_job, key.held, key.rate_wait_seconds > 1) == (first.id, 1, True)
+
+
 def test_reader_sees_a_queue_whose_outbox_has_jobs(queue, url):
     start_children(queue, start(queue), ["elsewhere"])
 

@@ -120,7 +120,7 @@ def held_keys(name: str, limit: int, as_json: bool) -> None:
         page = client.get_list(f"queues/{segment(name)}/held-keys", limit=limit)
     columns: Columns = {field: itemgetter(field) for field in ("key", "held", "running", "limit", "paused")}
     if any(key.get("first_job") for key in page["items"]):
-        columns["first job"] = itemgetter("first_job")
+        columns = {**columns, "first job": itemgetter("first_job")}
     print_page(page, columns, as_json=as_json, noun="keys")
 
 

@@ -20,6 +20,8 @@ from leaseforge_control.live.snapshot import Snapshot
 from tests.api.support import kill_job, worker_report
 from tests.console import sample
 from tests.console.browsing import Visitor, hidden_fields
+from tests.control.incidents.test_stalls import block_key
+from tests.support.live_queue import LiveQueue
 
 SNAPSHOT = sample.snapshot(
     sample.queue("mail", ready=5, oldest_s=9.0),
@@ -173,6 +175,17 @@ async def test_held_job_and_its_queue_link_to_the_job_in_front(viewer, store):
     assert "must end first" not in await viewer.text(f"/console/jobs/{first}")
 
 
+async def test_overview_names_a_blocked_line_once(viewer, store, redis_url):
+    await store.run(register_worker(worker_report("worker")))
+    with LiveQueue(redis_url, "default") as queue:
+        block_key(queue, "acme")
+
+    text = await viewer.text("/console")
+
+    assert "An ordered key is blocked in default" in text
+    assert "Jobs wait in default" not in text
+
+
 @pytest.mark.parametrize("limit", ["rate", "key_rate"])
 async def test_job_and_queue_say_when_a_debt_ends(viewer, store, limit):
     await store.run(configure_queue("default", {limit: 5}))
@@ -181,7 +194,7 @@ async def test_job_and_queue_say_when_a_debt_ends(viewer, store, limit):
     job, queue = await viewer.text(f"/console/jobs/{waiting}"), await viewer.text("/console/queues/default")
 
     assert "Cost 2,700 units" in job
-    assert "5 units/s" in queue
+    assert re.search("Rate( per key)? 5 units/s", queue)
     assert all(re.search(r"(next job starts|Next start) in \d min", text) for text in (job, queue))
 
 

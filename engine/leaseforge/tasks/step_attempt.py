@@ -10,11 +10,12 @@ The logic is written as plans: generators that yield what must be done, and get 
 """
 
 import asyncio
+import inspect
 import sys
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Coroutine, Generator
 from functools import partial
 from itertools import repeat
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import StoreError
@@ -53,6 +54,14 @@ class StepsLoaded(asyncio.Event):
     """Set when another branch has the reply to LoadSteps."""
 
 
+class StepCoroutine(NamedTuple):
+    """One call of a method of `AsyncSteps`."""
+
+    method: str
+    step: str
+    coroutine: Coroutine[Any, Any, Any]
+
+
 class StepAttempt:
     """Loads and saves the steps of one attempt, and records its end. `send` may deliver its reply in any thread."""
 
@@ -73,6 +82,9 @@ class StepAttempt:
         """The name of the step that was stored last."""
         self.cancelled_steps: list[str] = []
         """The steps that the task has cancelled, and that have no stored outcome."""
+        self.calls: list[StepCoroutine] = []
+        self.unawaited: list[StepCoroutine] = []
+        """The calls that had not started when the task ended."""
         self.log = ReplayLog(run.add_log_line, is_replaying=claim.has_steps)
         self.parallel = ParallelSteps()
         self.transactions = StepTransactions()
@@ -172,10 +184,25 @@ class StepAttempt:
     async def finish(self) -> None:
         """Lets steps finish that still run after their `async def` task has ended. No other step may start."""
         self.has_task_ended = True
+        self._close_unawaited()
         for idle in self.parallel.wait_until_idle():
             if self.is_cancelled:
                 return
             await idle.wait()
+
+    def check_awaited(self) -> None:
+        """Call it when the task reports its work as done. A wait without `await` then becomes the attempt's end."""
+        self._close_unawaited()
+        wait = next((call for call in self.unawaited if call.method != "run"), None)
+        if wait is not None and self.end is None and not (self.is_stopped or self.is_postponed):
+            self.end = values.not_awaited(wait.step, wait.method)
+
+    def _close_unawaited(self) -> None:
+        for call in self.calls:
+            if inspect.getcoroutinestate(call.coroutine) == inspect.CORO_CREATED:
+                call.coroutine.close()
+                self.unawaited.append(call)
+        self.calls.clear()
 
     def check_end(self) -> None:
         """Raises StepExit again if the task has caught it."""

@@ -3,6 +3,7 @@
 msgspec does the work. Pydantic models are recognised by their methods, so Pydantic is never imported.
 """
 
+import sys
 import warnings
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -18,6 +19,7 @@ _MASKED_SECRET = "'**********'"  # noqa: S105 -- Pydantic writes this in place o
 _SUPPORTED_TYPES = "JSON types, a dataclass, a TypedDict, a msgspec.Struct or a Pydantic model"
 _PLAIN_TYPES = frozenset({str, int, float, bool, type(None)})
 _LAZY_TEXT = frozenset({"django.utils.functional.Promise", "flask_babel.speaklater.LazyString"})
+_NUMPY_KINDS = {"b": bool, "i": int, "u": int, "f": float}
 _LOSSY_TYPES = (
     msgspec.inspect.BytesType,
     msgspec.inspect.ByteArrayType,
@@ -33,7 +35,10 @@ _encode_sorted = msgspec.json.Encoder(decimal_format="number", order="sorted").e
 
 
 def to_plain(value: Any) -> Any:
-    """Returns the value of an Enum member, and a subclass of str, int or float as that type. Leaves the rest."""
+    """Returns the value of an Enum member, of a subclass of str, int or float, or of a NumPy number.
+
+    Leaves the rest.
+    """
     if type(value) in _PLAIN_TYPES:
         return value
     if isinstance(value, Enum):
@@ -43,7 +48,18 @@ def to_plain(value: Any) -> Any:
         return str.__str__(value)
     if isinstance(value, int):
         return int.__int__(value)
-    return float.__float__(value) if isinstance(value, float) else value
+    if isinstance(value, float):
+        return float.__float__(value)
+    return _NUMPY_KINDS[value.dtype.kind](value) if _is_numpy_number(value) else value
+
+
+def _is_numpy_number(value: Any) -> bool:
+    return _is_from_numpy(value, "generic") and value.dtype.kind in _NUMPY_KINDS
+
+
+def _is_from_numpy(value: object, class_name: str) -> bool:
+    """A program that has such a value has imported NumPy."""
+    return issubclass(type(value), getattr(sys.modules.get("numpy"), class_name, ()))
 
 
 def is_model(cls: type) -> bool:
@@ -57,15 +73,16 @@ def is_lazy_text(value: object) -> bool:
 
 
 def dump_model(value: Any) -> Any:
-    """Converts a Pydantic model, a path, lazy text or a subclass of str, int or float. Raises TypeError."""
-    if issubclass(type(value), str | int | float):
+    """Converts a Pydantic model, a path, lazy text or what `to_plain` converts. Raises TypeError."""
+    if issubclass(type(value), str | int | float) or _is_numpy_number(value):
         return to_plain(value)
     if isinstance(value, PurePath):
         return str(value)
     if not is_model(type(value)):
         if is_lazy_text(value):
             return to_plain(str(value))
-        raise TypeError(f"{type(value).__name__} is not supported: use an id, {_SUPPORTED_TYPES}")
+        advice = "convert it with .tolist()" if _is_from_numpy(value, "ndarray") else f"use an id, {_SUPPORTED_TYPES}"
+        raise TypeError(f"{type(value).__name__} is not supported: {advice}")
     # Field names, because a field can have different aliases for reading and writing.
     fields = value.model_dump(mode="json", by_alias=False, round_trip=True)
     if _MASKED_SECRET in repr(fields) and f"{_MASKED_SECRET})" in repr(value.model_dump()):

@@ -6,8 +6,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from leaseforge import App, Context, JobRef, Retry, Worker, task
+from leaseforge import App, Client, Context, JobRef, Retry, Worker, task
 from leaseforge.tasks.errors import TaskError
+from leaseforge.testing import run_task
 
 
 @task
@@ -46,3 +47,23 @@ def test_a_job_reference_pickled_by_release_f5f4e919_loads() -> None:
     )
 
     assert pickle.loads(pickled) == JobRef("1", "default", True)
+
+
+@pytest.mark.parametrize("option", ["retries", "retry"])
+def test_retry_option_of_another_queue_leads_to_max_attempts(option):
+    with pytest.raises(TypeError, match="use max_attempts"):
+        task(**{option: 3})
+
+
+@pytest.mark.parametrize("method", ["result", "wait"])
+def test_blocking_wait_in_an_async_task_names_the_cause(redis_url, caplog, method):
+    @task(name=f"blocks_in_{method}")
+    async def blocks():
+        with Client(redis_url) as client:
+            getattr(client, method)(client.enqueue("other"), timeout=0.01)
+
+    message = run_task(blocks.job()).error.message
+
+    assert "await job.aresult()" in message
+    assert "serves the queue" not in message
+    assert "blocks its event loop" in caplog.text

@@ -1,9 +1,12 @@
 """Waits for jobs. A notification reports the end at once; polling finds other changes and lost notifications."""
 
+import asyncio
+import logging
 import math
 import time
-from collections.abc import Callable
-from functools import partial
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import cache, partial
 from typing import Any
 
 from leaseforge.client.plans import check_timeout, id_and_queue
@@ -14,6 +17,7 @@ from leaseforge.model.job_request import JobOrId
 from leaseforge.model.jobs import ENDED, Job, JobRef, JobState, Seconds
 from leaseforge.model.payloads import decode_result
 from leaseforge.store.call import Plan
+from leaseforge.tasks.current import current_context
 from leaseforge.tasks.definition import AnyTask, Task
 
 FIRST_PAUSE_S = 0.05
@@ -54,6 +58,36 @@ def _hint(job: Job) -> str:
     if job.step and job.waits_for not in (None, "key"):
         return f": it waits at the step {job.step!r}"
     return f": check that a worker serves the queue {job.queue}" if job.state is JobState.READY else ""
+
+
+def has_running_loop() -> bool:
+    """Returns whether this thread runs an event loop."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
+
+
+@contextmanager
+def blocking_wait() -> Iterator[None]:
+    """Explains a blocking wait in an `async def` task. It is not refused, because another worker may run the job."""
+    ctx = current_context(required=False)
+    advice = _warn_of_blocking(ctx.job.type) if ctx is not None and has_running_loop() else ""
+    try:
+        yield
+    except TimeoutError as error:
+        if advice:
+            error.args = (f"{str(error).partition(':')[0]}: {advice}",)
+        raise
+
+
+@cache
+def _warn_of_blocking(job_type: str) -> str:
+    """Logs the advice once for each task, because a wait without a timeout may never end."""
+    advice = f"task '{job_type}' blocks its event loop while it waits. Use `await job.aresult()` or `AsyncSteps.call`"
+    logging.getLogger("leaseforge").warning(advice)
+    return advice
 
 
 def wait_for_end(job: JobOrId, timeout: Seconds | None) -> Plan[Job]:

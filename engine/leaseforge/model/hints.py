@@ -16,7 +16,8 @@ CELERY_OPTIONS: Mapping[str, str] = {
     "default_retry_delay": "use retry_delay",
     "eta": "use at",
     "ignore_result": "remove it, and return None to store no result",
-    "max_retries": "use max_attempts, which also counts the first attempt",
+    # Also the names of Huey and RQ
+    **dict.fromkeys(("max_retries", "retries", "retry"), "use max_attempts, which also counts the first attempt"),
     "rate_limit": "use Client.set_limits(queue, rate=...)",
     "retry_backoff": "use retry_delay, which doubles with each failure",
     "retry_backoff_max": "use max_retry_delay",

@@ -11,6 +11,7 @@ from functools import cached_property
 from typing import Any, TypeVar, Unpack
 
 from leaseforge.client import Client, plans, results
+from leaseforge.client.results import has_running_loop
 from leaseforge.model.errors import JobFailed, JobNotFound
 from leaseforge.model.job_request import NO_PAYLOAD, JobOrId
 from leaseforge.model.jobs import Job, JobOptions, JobRef, JobState, NewJob, Seconds
@@ -19,7 +20,6 @@ from leaseforge.store.sync_store import SyncStore
 from leaseforge.tasks.definition import AnyTask, build_job
 from leaseforge.tasks.django_connections import pass_on_shared_connections, share_async_connections, share_connections
 from leaseforge.testing.eager_jobs import EagerAttempt, EagerJob
-from leaseforge.testing.task_runner import has_running_loop
 
 Out = TypeVar("Out")
 

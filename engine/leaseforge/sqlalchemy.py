@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import sys
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, WeakSet
 
-from sqlalchemy import event, util
+from sqlalchemy import Connection, event, util
 from sqlalchemy.orm import Session, SessionTransaction, scoped_session
 
 from leaseforge.client.default import aenqueue_many, default_client
@@ -25,6 +26,7 @@ _await = getattr(util, "await_", None) or util.await_only  # renamed in SQLAlche
 
 _pending: WeakKeyDictionary[SessionTransaction, list[NewJob[Any]]] = WeakKeyDictionary()
 _committed: WeakSet[SessionTransaction] = WeakSet()
+_connections: WeakKeyDictionary[SessionTransaction, list[Connection]] = WeakKeyDictionary()
 _storing: set[asyncio.Task[object]] = set()
 
 
@@ -59,6 +61,11 @@ def _innermost_transaction(session: Session) -> SessionTransaction:
     return session.get_nested_transaction() or session.get_transaction() or session.begin()
 
 
+@event.listens_for(Session, "after_begin")
+def _note_connection(_session: Session, transaction: SessionTransaction, connection: Connection) -> None:
+    _connections.setdefault(transaction, []).append(connection)
+
+
 @event.listens_for(Session, "after_commit")
 def _mark_committed(session: Session) -> None:
     """Stores nothing yet: an error in this event would leave the session unusable."""
@@ -67,12 +74,18 @@ def _mark_committed(session: Session) -> None:
 
 @event.listens_for(Session, "after_transaction_end")
 def _release_jobs(session: Session, transaction: SessionTransaction) -> None:
-    jobs = _pending.pop(transaction, None)
+    jobs, connections = _pending.pop(transaction, None), _connections.pop(transaction, [])
     if not jobs or transaction not in _committed:
         return
     if transaction.nested:
         _pending.setdefault(_innermost_transaction(session), []).extend(jobs)
         return
+    if any(isinstance(each, Connection) and each.in_transaction() for each in (session.bind, *connections)):
+        # No Python warning, because test fixtures work this way and want the jobs.
+        logging.getLogger("leaseforge").warning(
+            "enqueue_on_commit stores its jobs now, but the session's connection is still in a transaction. "
+            "A rollback of that one does not remove them. Let the session begin and commit the transaction"
+        )
     extension = sys.modules.get(_ASYNCIO_EXTENSION)
     try:
         if extension and extension.async_session(session) is not None:

@@ -274,3 +274,26 @@ with sqlalchemy.orm.Session() as session, session.begin():
     ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)
 
     assert ended.stdout == "ran\n", ended.stderr
+
+
+def test_committed_savepoint_adds_its_jobs_to_the_earlier_ones(session, place, caplog):
+    place(1)
+    with session.begin_nested():
+        place(2)
+    session.commit()
+
+    assert (enqueued(), caplog.messages) == ([1, 2], [])
+
+
+@pytest.mark.parametrize("is_joined", [False, True])
+@pytest.mark.parametrize("bound_by", ["bind", "binds"])
+def test_commit_inside_an_outer_transaction_stores_the_job_and_logs_it(session, caplog, is_joined, bound_by):
+    with session.bind.connect() as connection:
+        if is_joined:
+            connection.begin()
+        with Session(connection) if bound_by == "bind" else Session(binds={Row: connection}) as inner:
+            inner.add(Row(number=1))
+            enqueue_on_commit(inner, charge.job(1))
+            inner.commit()
+
+    assert (enqueued(), "still in a transaction" in caplog.text) == ([1], is_joined)

@@ -1,6 +1,7 @@
 """The claim loop of a queue: when it calls Redis, what a call carries, lost replies and faults."""
 
 import asyncio
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
@@ -10,10 +11,11 @@ import pytest
 from leaseforge.core.transitions.worker import Outcome, Settlement, SweepResult, sweep_call
 from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from leaseforge.model.jobs import JobState, NewJob, ResultCode
+from leaseforge.model.retry_policy import Retry, revision_of
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call
 from leaseforge_worker.claiming import loop as loop_module
-from leaseforge_worker.claiming.loop import LANES, ClaimLoop
+from leaseforge_worker.claiming.loop import LANES, ClaimLoop, take_batch
 from leaseforge_worker.claiming.recorder import JobRecorder
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob
@@ -23,7 +25,7 @@ from leaseforge_worker.queue_order import QueueSelection
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.runtime.periodic import end_tasks
 from tests.support.waiting import PATIENCE_S, eventually
-from tests.worker.builders import Clock, ManualAttempts, ScriptedStore, claimed, exchanged
+from tests.worker.builders import Clock, ManualAttempts, ScriptedStore, claimed, claimed_job, exchanged
 
 SWEPT = SweepResult(0, 0, 0, 0, None, False)
 COMPLETED = [JobState.COMPLETED]
@@ -517,3 +519,13 @@ async def test_jobs_start_in_the_order_claimed_if_the_later_reply_comes_first(
             gate.set()
 
     assert [job.claim for job in harness.started] == [earlier, later]
+
+
+@pytest.mark.parametrize("outcome", [Outcome.FAIL, Outcome.CONTINUE])
+def test_new_payloads_count_towards_the_size_of_a_call(outcome):
+    revision = revision_of(Retry(payload=b"x" * 1_000_000))
+    ended = deque(claimed_job(Clock(), claimed("work")) for _ in range(6))
+    for job in ended:
+        job.settlement = Settlement(job.claim.id, job.claim.token, outcome, revision=revision)
+
+    assert [len(take_batch(ended, 200)[0]) for _ in range(2)] == [4, 2]

@@ -128,14 +128,21 @@ def redis_client() -> Client:
     return _current_clients().sync
 
 
-def configure(*, url: str | None = None, timeout: Seconds = 5, eager: EagerMode | None = None) -> None:
+def configure(
+    *,
+    url: str | None = None,
+    timeout: Seconds = 5,
+    eager: EagerMode | None = None,
+    eager_copies_variables: bool | None = None,
+) -> None:
     """Sets the Redis of the default client, and of each `Client` and `Worker` that is created without a URL.
 
     Without `url`, the environment decides again. `timeout` is that of `Client`. Call this when the program starts: it
     closes the connections of the default client. Raises BadInput.
 
     With `eager=True`, `enqueue` runs each job in the caller and needs no Redis. With `eager="raise"` it also raises the
-    exception of a job that fails. Eager mode stays as it is until you pass `eager` again.
+    exception of a job that fails. With `eager_copies_variables`, the task gets a copy of the caller's context
+    variables. Both stay as they are until you pass them again.
     """
     global _timeout
     check_timeout(timeout)
@@ -144,6 +151,8 @@ def configure(*, url: str | None = None, timeout: Seconds = 5, eager: EagerMode 
         parse_redis_url(url)
     if eager is not None:
         eager_mode.set_mode(eager)
+    if eager_copies_variables is not None:
+        eager_mode.set_copies_variables(eager_copies_variables)
     urls.configured_url, _timeout = url, timeout
     _close_clients()
 

@@ -15,6 +15,8 @@ from leaseforge.tasks import current
 
 mode: EagerMode | None = None
 """None until the environment has been read."""
+copies_variables: bool | None = None
+"""See `EagerClient`. With None, the environment decides."""
 
 
 def set_mode(value: EagerMode | None) -> None:
@@ -25,6 +27,14 @@ def set_mode(value: EagerMode | None) -> None:
     mode = value
 
 
+def set_copies_variables(value: bool | None) -> None:
+    """Raises BadInput."""
+    global copies_variables
+    if not isinstance(value, bool | None):
+        raise BadInput([FieldProblem("eager_copies_variables", f"must be True or False, not {value!r}")])
+    copies_variables = value
+
+
 def current_mode() -> EagerMode:
     """Raises SettingsError if the variable is invalid."""
     global mode
@@ -33,20 +43,23 @@ def current_mode() -> EagerMode:
     return mode
 
 
-def find_client(own_mode: EagerMode | None = None) -> Any:
+def find_client(own_mode: EagerMode | None = None, own_copies_variables: bool | None = None) -> Any:
     """Returns an `EagerClient`, or None if jobs go to Redis, as they do in a worker and with the fixtures."""
     if current.is_worker_process:
         return None
     chosen = current_mode() if own_mode is None else own_mode
     if not chosen or urls.test_url or current.running_attempt.get((None, None))[1]:
         return None
-    return _client(raises=chosen == "raise")
+    copies = copies_variables if own_copies_variables is None else own_copies_variables
+    if copies is None:
+        copies = read_settings(EagerSettings, os.environ).copies_variables
+    return _client(raises=chosen == "raise", copies=copies)
 
 
 @cache
-def _client(*, raises: bool) -> Any:
+def _client(*, raises: bool, copies: bool) -> Any:
     """Loaded by name, because it needs code of the worker, which other programs do not import."""
-    return resolve_name("leaseforge.testing:EagerClient")(raises=raises)
+    return resolve_name("leaseforge.testing:EagerClient")(raises=raises, copies_variables=copies)
 
 
 def warn_if_on() -> None:

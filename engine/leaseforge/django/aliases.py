@@ -26,7 +26,7 @@ def _has_usable_django_tasks() -> bool:
 
 HAS_TASKS_FRAMEWORK = django.VERSION >= (6, 0) or _has_usable_django_tasks()
 JOB_OPTIONS = ("max_attempts", "timeout", "retry_delay", "max_retry_delay", "keep_result")
-_OPTIONS = ("url", *JOB_OPTIONS, "on_commit", "eager")
+_OPTIONS = ("url", *JOB_OPTIONS, "on_commit", "eager", "eager_copies_variables")
 _BACKEND = "leaseforge.django.Backend"
 
 
@@ -35,8 +35,9 @@ def check_options(alias: str, options: dict[str, Any]) -> None:
     for name in options:
         if name not in _OPTIONS:
             raise ImproperlyConfigured(f"TASKS[{alias!r}] has no option {name!r}. Use {', '.join(_OPTIONS)}.")
-    if not isinstance(options.get("on_commit", False), bool):
-        raise ImproperlyConfigured(f"TASKS[{alias!r}]: the option 'on_commit' must be True or False.")
+    for name in ("on_commit", "eager_copies_variables"):
+        if not isinstance(options.get(name, False), bool):
+            raise ImproperlyConfigured(f"TASKS[{alias!r}]: the option {name!r} must be True or False.")
     if not isinstance(eager := options.get("eager", False), bool) and eager != "raise":
         raise ImproperlyConfigured(f"TASKS[{alias!r}]: the option 'eager' must be True, False or 'raise'.")
 
@@ -59,7 +60,7 @@ def declared_queues() -> list[str]:
 
 def client_for(options: dict[str, Any]) -> Client:
     """Returns the client for the OPTIONS of an alias: the default client, unless they set `url` or `eager`."""
-    eager: Client | None = eager_mode.find_client(options.get("eager"))
+    eager: Client | None = eager_mode.find_client(options.get("eager"), options.get("eager_copies_variables"))
     own_url = options.get("url") or None
     return eager or (default.redis_client() if own_url in (None, url.configured_url) else _shared_client(own_url))
 

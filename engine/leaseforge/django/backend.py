@@ -58,7 +58,7 @@ class Backend(BaseTaskBackend):
         payload = Payload(normalize_json(args), normalize_json(kwargs), self.alias)
         job = adapt(task).create_job(task, payload, self.options)
         result = new_result(task, job.id, payload)
-        eager = eager_mode.find_client(self.options.get("eager"))
+        eager = eager_mode.find_client(self.options.get("eager"), self.options.get("eager_copies_variables"))
         store = partial(self._store, job, result) if eager is None else partial(self._run_eagerly, eager, job, result)
         if not (self.options.get("on_commit") and OnCommit().defer(store)):
             store()

@@ -206,8 +206,14 @@ def _eager_mode(text: str) -> EagerMode:
 
 @dataclass(frozen=True, slots=True)
 class EagerSettings:
-    """The setting of eager mode, for programs that enqueue."""
+    """The settings of eager mode, for programs that enqueue."""
 
     eager: EagerMode = setting(  # noqa: RUF009 -- the value is immutable
         "LEASEFORGE_EAGER", default=False, parse=_eager_mode, help="run each job in the program that enqueues it"
+    )
+    copies_variables: bool = setting(
+        "LEASEFORGE_EAGER_COPIES_VARIABLES",
+        default=False,
+        parse=boolean,
+        help="eager tasks see the caller's context variables",
     )

@@ -376,3 +376,16 @@ def test_code_outside_jobs_enqueues_to_redis_in_a_worker_and_its_child_processes
         for name in ("isolated", "plain"):
             job_id = client.result(client.enqueue(name), timeout=30)
             assert client.result(job_id, timeout=30) == 8
+
+
+@pytest.mark.parametrize(
+    ("variable", "option", "seen"), [(" True ", None, "de"), ("false", True, "de"), ("true", False, "en")]
+)
+async def test_option_or_environment_gives_tasks_the_callers_variables(monkeypatch, variable, option, seen):
+    monkeypatch.setattr(eager_mode, "copies_variables", None)
+    monkeypatch.setenv("LEASEFORGE_EAGER_COPIES_VARIABLES", variable)
+    leaseforge.configure(eager_copies_variables=option)
+    reads = task(name="reads")(lambda: language.get())
+    language.set("de")
+
+    assert [reads.enqueue().result(), (await reads.aenqueue()).result()] == [seen, seen]

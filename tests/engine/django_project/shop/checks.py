@@ -1,12 +1,15 @@
 """Tests as a Django project writes them. Not named tests.py, because they need `manage.py test`."""
 
+from contextvars import ContextVar
+
 from asgiref.sync import async_to_sync
 from django.conf import settings
 from django.contrib.auth.models import Group
 from django.db import transaction
 from django.test import TestCase, TransactionTestCase, override_settings
 
-from leaseforge import Client, JobNotFound
+import leaseforge
+from leaseforge import Client, IdempotencyConflict, JobNotFound
 from leaseforge.testing import run_task, run_task_async
 from shop import tasks
 
@@ -53,6 +56,17 @@ class OnCommit(TransactionTestCase):
 
         assert count_stored(jobs) == 4
         assert jobs[0] == tasks.django_def.get_result(jobs[0].id)
+
+    def test_refused_job_is_raised_after_the_later_jobs_are_stored(self):
+        with self.assertRaisesMessage(IdempotencyConflict, "once"), self.assertLogs("leaseforge"), transaction.atomic():
+            for task in (tasks.own_def, tasks.count_groups):
+                task.using(idempotency_key="once", queue="default").enqueue()
+            later = enqueue_in_every_way()
+            with transaction.atomic():
+                dropped = enqueue_in_every_way()
+                transaction.set_rollback(True)
+
+        assert (count_stored(later), count_stored(dropped)) == (4, 0)
 
     def test_rollback_of_a_savepoint_drops_only_its_jobs(self):
         with transaction.atomic():
@@ -108,6 +122,15 @@ class Eager(TestCase):
 
         assert (done.return_value, tasks.django_def.get_result(done.id).return_value) == (1, 1)
         assert (failed.status, [error.exception_class for error in failed.errors]) == ("FAILED", [LookupError] * 2)
+
+    def test_option_gives_a_task_the_variables_of_its_caller(self):
+        gateway = ContextVar("gateway", default="real")
+        read = leaseforge.task(name="read")(lambda: gateway.get())
+        gateway.set("fake")
+
+        with eager(eager_copies_variables=True):
+            assert read.enqueue().result() == "fake"
+        assert read.enqueue().result() == "real"
 
     @eager("raise", on_commit=True)
     def test_job_runs_at_the_commit(self):

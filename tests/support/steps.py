@@ -10,7 +10,9 @@ from leaseforge.core.queries.steps import list_steps
 from leaseforge.core.transitions.steps import load_steps_call, save_step_call
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.claim import Claim
+from leaseforge.model.job_request import NO_PAYLOAD
 from leaseforge.model.jobs import NewJob, Parent, ResultCode
+from leaseforge.model.retry_policy import Continue, revision_of
 from leaseforge.model.steps import Child, Step, StepError, StepKind, StoredSteps, Wait
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
@@ -36,6 +38,10 @@ def load(queue: LiveQueue, job: Claim) -> StoredSteps:
 
 def suspend(queue: LiveQueue, job: Claim, kind: StepKind, name: str = "wait", **fields: Any) -> ResultCode:
     return queue.settle(job, Outcome.SUSPEND, wait=Wait(kind, name, **{"duration_ms": HOUR_MS} | fields))
+
+
+def finish_part(queue: LiveQueue, job: Claim, payload: object = NO_PAYLOAD, **details: Any) -> ResultCode:
+    return queue.settle(job, Outcome.CONTINUE, revision=revision_of(Continue(payload=payload)), **details)
 
 
 def child_of(parent: Claim, queue: str) -> NewJob:

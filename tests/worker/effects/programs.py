@@ -17,11 +17,15 @@ from functools import partial
 
 from pydantic import BaseModel
 
-from leaseforge import AsyncSteps, PermanentFailure, StepFailed, StepTimeout, current_context, task
+from leaseforge import AsyncSteps, Continue, PermanentFailure, StepFailed, StepTimeout, current_context, task
 from tests.worker.effects.effect_ledger import EffectLedger, Member
 
 QUEUES = ("east", "west")
 CUSTOMERS = ("ada", "bob", "cyd", "dee", "eve")
+RECEIPTS = "receipts"
+"""The queue of the follow-up of each finished page. No worker serves it."""
+NEXT_PAGE = "+"
+"""A job continues if its path with this ending has a program."""
 SIGNAL = "paid"
 SHORT_S = 0.02
 SIMPLE_KINDS = ("run", "run", "in_thread", "flaky", "broken", "race", "sleep", "signal", "reminders")
@@ -76,6 +80,8 @@ class Application:
         self.ledger = EffectLedger()
         self.programs: dict[str, tuple[Statement, ...]] = {"expired": ()}
         self.calls: Counter[tuple[str, str]] = Counter()
+        self.end_lease = None
+        """Gives a job to another worker, as the death of its own does."""
 
     def deploy(self, release: int):
         """Returns the task of a release. Each orders statements, lists and sets in its own way."""
@@ -90,7 +96,13 @@ class Application:
         ) -> list[str]:
             member = Member(current_context().job_id, path, parent, parent_step)
             await Attempt(self, flow, release, member).block(self.programs[path])
-            return [path, parent]
+            if path + NEXT_PAGE in self.programs:
+                current_context().enqueue("receipt", [member.id, path + NEXT_PAGE], queue=RECEIPTS)
+                self.calls[path, NEXT_PAGE] += 1
+                if self.calls[path, NEXT_PAGE] == 1:
+                    await self.end_lease(current_context())
+                raise Continue(payload={"path": path + NEXT_PAGE, "parent": parent, "parent_step": parent_step})
+            return [path.rstrip(NEXT_PAGE), parent]
 
         return flow
 
@@ -249,6 +261,8 @@ class Attempt:
     def child(self, statement, name, customer):
         path = f"{self.member.path}/{name}:{customer}"
         self.application.programs[path] = statement.body
+        if customer == CUSTOMERS[0]:
+            self.application.programs[path + NEXT_PAGE] = (Statement("flaky", "s0"),)
         expires = 0.005 if statement.is_urgent and statement.kind != "map_all" else None
         flow, lines = self.flow.using(queue=statement.queue, expires=expires), self.ordered(LINES)
         return path, flow.job(path, self.member.id, name, frozenset(lines), Invoice(lines=lines))

@@ -4,7 +4,9 @@ The seed fixes the programs; the timing differs from run to run. programs.py nam
 Also left out: a failover of Redis, workers of an earlier release, and a worker that dies before it has stored a step.
 """
 
+import json
 import random
+import signal
 from contextlib import AsyncExitStack, suppress
 from datetime import UTC, datetime
 
@@ -12,14 +14,17 @@ import pytest
 
 from leaseforge import AsyncClient, JobNotFound, JobState, UniqueKeyTaken
 from leaseforge.core.transitions import children, follow_ups
+from leaseforge.core.transitions.job_actions import restart_job
 from leaseforge.store.scripts import SCRIPTS
 from leaseforge_worker.loops import follow_up_forwarder, sweeper
 from tests.support.audit import audit_all
-from tests.support.proxy import proxied
+from tests.support.leaseforge_processes import start_worker
+from tests.support.proxy import first_tries, proxied
 from tests.support.raw_client import raw_client
 from tests.support.waiting import eventually
+from tests.worker.effects import paging
 from tests.worker.effects.operators import FAILED, OPEN, Operator
-from tests.worker.effects.programs import QUEUES, Application, generate
+from tests.worker.effects.programs import NEXT_PAGE, QUEUES, Application, generate
 from tests.worker.workers import a_worker
 
 pytestmark = pytest.mark.one_server
@@ -90,10 +95,13 @@ class Run:
         assert root.created
         assert not repeat.created or (await self.client.job(root)).state not in OPEN
 
+    async def end_lease(self, ctx):
+        await self.client.run(restart_job(ctx.job_id, action_id=f"restart-{ctx.fence}"))
+
     async def is_idle(self):
         await self.operator.send_signals()
         before = await self.client.queues()
-        if any(queue.counts[state] for queue in before for state in OPEN):
+        if any(queue.counts[state] for queue in before if queue.name in QUEUES for state in OPEN):
             return False
         return [queue.totals for queue in await self.client.queues()] == [queue.totals for queue in before]
 
@@ -113,16 +121,25 @@ class Run:
             raise AssertionError(f"jobs do not end: {left}") from None
 
 
+async def read_receipts(client):
+    for queue in QUEUES:
+        while (await client.run(follow_ups.forward_follow_ups(queue))).left:
+            continue
+    return [json.loads((await client.job(job.id)).payload) async for job in client.jobs("type:receipt")]
+
+
 @pytest.mark.usefixtures("short_times")
 @pytest.mark.parametrize("families", [12, pytest.param(100, marks=[pytest.mark.slow, pytest.mark.timeout(600)])])
 async def test_no_stored_step_runs_again_and_every_job_ends(redis_url, redis_client, lossy_url, chance, families):
     application = Application()
     paths = [f"family{number}" for number in range(families)]
     application.programs |= {path: generate(chance) for path in paths}
+    application.programs |= {path + NEXT_PAGE: generate(chance, levels=1) for path in paths[::2]}
 
     async with AsyncClient(redis_url) as client, AsyncExitStack() as stack:
         operator = Operator(client, redis_client, application.ledger, chance)
         run = Run(client, operator, application, lossy_url)
+        application.end_lease = run.end_lease
         stack.push_async_callback(run.stop_workers)
         await run.deploy()
         for number, path in enumerate(paths):
@@ -139,10 +156,33 @@ async def test_no_stored_step_runs_again_and_every_job_ends(redis_url, redis_cli
                     await operator.retry(job)
         await run.wait_for_all_jobs()
         dead = await operator.jobs(JobState.DEAD)
+        receipts = [tuple(receipt) for receipt in await read_receipts(client)]
 
     print(len(application.ledger.entries), "entries;", dict(operator.done))
     assert application.ledger.problems() == []
     assert [(job.id, job.error) for job in dead if job.reason != "step_failed"] == []
+    pages = {(member.id, member.path) for member, _, _ in application.ledger.entries if member.path.endswith(NEXT_PAGE)}
+    assert set() < pages <= set(receipts)
+    assert len(receipts) == len(set(receipts))
     assert len(application.ledger.entries) > 10 * families
     for queue in QUEUES:
         audit_all(redis_client, queue)
+
+
+@pytest.mark.slow
+async def test_each_page_stores_its_follow_ups_once_despite_kills_and_lost_replies(redis_url, processes, tmp_path):
+    """More workers die than one page would survive."""
+    with proxied(redis_url) as (proxy, url):
+        proxy.loses = first_tries(lambda request: b"\r\ncontinue\r\n" in request)
+        async with AsyncClient(redis_url) as client:
+            job = await client.enqueue(paging.crawl.job(str(tmp_path)))
+            for deadly_page in (*paging.DEADLY_PAGES, None):
+                worker = start_worker(
+                    processes, url, paging.__name__, "--queues", QUEUES[0], "--lease", "2", wait=False
+                )
+                if deadly_page:
+                    assert worker.wait(within_s=90) == -signal.SIGKILL
+
+            assert await client.result(job, timeout=90) == paging.PAGES
+            assert sorted(await read_receipts(client)) == list(range(1, paging.PAGES + 1))
+            assert proxy.lost >= paging.PAGES - 1

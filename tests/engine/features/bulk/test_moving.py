@@ -21,6 +21,7 @@ from leaseforge.model.validation import new_job
 from tests.engine.features.bulk.test_collecting import bring
 from tests.support.bulk_rounds import TOMORROW, Runner, order
 from tests.support.live_queue import LiveQueue, replies_lost
+from tests.support.steps import finish_part, save, start
 
 
 @pytest.fixture
@@ -173,3 +174,15 @@ def test_client_does_not_follow_to_another_job_with_the_same_id(
 
     with pytest.raises(JobNotFound):
         live_queue.run(plans.cancel(ref, None))
+
+
+def test_job_moves_between_two_pages_although_the_first_had_steps(live_queue, other, runner):
+    job = start(live_queue, payload=b"1")
+    save(live_queue, job, "fetch")
+    finish_part(live_queue, job, b"2")
+
+    runner.do("move")
+
+    moved = other.claim_one()
+    assert (moved.id, moved.payload, moved.has_steps) == (job.id, b"2", False)
+    assert live_queue.raw.keys(live_queue.key("job:*")) == []

@@ -20,7 +20,7 @@ from tests.engine.features.journal.conftest import execute
 from tests.engine.features.journal.copies import Backup, copy_all
 from tests.releases.add import MIGRATIONS_TABLE
 from tests.support.live_queue import LiveQueue
-from tests.support.steps import load, save, start, start_children, steps_of, suspend
+from tests.support.steps import child_of, finish_part, load, save, start, start_children, steps_of, suspend
 
 
 async def test_restored_jobs_have_their_steps_waits_signals_and_children(
@@ -126,3 +126,24 @@ async def test_only_jobs_with_steps_need_the_migration(empty_dsn: str, store: St
 
     assert await list_pending(empty_dsn) == await migrate(empty_dsn) == ["0002_steps"]
     await copy_all(store, empty_dsn)
+
+
+@pytest.mark.parametrize("has_backup", [False, True], ids=["empty Redis", "older backup"])
+@pytest.mark.parametrize("payload", [b"2", b"2" * 100_000], ids=["small", "large"])
+async def test_restored_job_goes_on_with_its_newest_page(journal_dsn, store, live_queue, payload, has_backup):
+    job = start(live_queue, payload=b"1")
+    save(live_queue, job, "fetch")
+    await copy_all(store, journal_dsn)
+    backup = Backup(live_queue.raw)
+    follow_up = child_of(job, live_queue.name)
+    finish_part(live_queue, job, payload, follow_ups=(follow_up,))
+    await copy_all(store, journal_dsn)
+    live_queue.raw.flushdb()
+    if has_backup:
+        backup.restore()
+
+    await reconcile(store, journal_dsn)
+
+    claimed = {each.id: each for each in live_queue.claim(9)}
+    assert claimed.keys() == {job.id, follow_up.id}
+    assert (claimed[job.id].payload, load(live_queue, claimed[job.id]).steps) == (payload, {})

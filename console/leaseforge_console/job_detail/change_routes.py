@@ -1,4 +1,4 @@
-"""Changes the queue, the priority or the time of one waiting job."""
+"""Changes the queue, the priority or the time of one waiting job. A dead job can move too."""
 
 import uuid
 from typing import Any
@@ -11,7 +11,7 @@ from litestar.params import FromPath
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkRequest, BulkState
 from leaseforge.model.errors import BadInput, FieldProblem, QueueNotFound, TooManyOwnOperations
-from leaseforge.model.jobs import Job
+from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.query import JobQuery
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.audit.action import action_of
@@ -70,10 +70,15 @@ def _routes(action: BulkAction) -> tuple[HTTPRouteHandler, HTTPRouteHandler]:
     return confirm, submit
 
 
+def _is_shown_as_dead(ctx: RequestContext, job: Job) -> bool:
+    """A move retries a dead job, so it must not take one that has died since the user saw it."""
+    return job.state is JobState.DEAD and ctx.request.query_params.get("state") == JobState.DEAD
+
+
 async def _render(
     ctx: RequestContext, job: Job, action: BulkAction, *, status: int = 200, **typed: str
 ) -> Response[str]:
-    if job.state not in catalog.WAITING:
+    if job.state not in catalog.WAITING and not (action is BulkAction.MOVE and _is_shown_as_dead(ctx, job)):
         return await render_unavailable(ctx, job.id, describe_state(job.state), status=status)
     snapshot = await ctx.snapshot()
     queues = [each.name for each in snapshot.queues if each.name != job.queue and ctx.identity.has_queue(each.name)]
@@ -103,6 +108,8 @@ async def _move(ctx: RequestContext, job: Job, change: BulkChange, wakeup: Wakeu
     if job.has_steps or job.members:
         raise BadInput([FieldProblem("to_queue", "a job with steps, or the final job of a batch, cannot move")])
     operation_id, query = uuid.uuid4().hex, JobQuery().narrow(queue=job.queue, id=job.id)
+    if _is_shown_as_dead(ctx, job):
+        query = query.narrow(state=job.state)
     request = BulkRequest(BulkAction.MOVE, query, ctx.user, change=change, reason=ctx.action.reason)
     await bulk.create_operation(ctx.action, operation_id, request, wakeup=wakeup)
     operation = await wait_for_operation(ctx.store, operation_id, BulkState.COLLECTING)

@@ -125,6 +125,8 @@ class BulkRequest:
         # A query leaves out deleted jobs by default, but restore and erase are meant for them.
         is_for_deleted = ACTION_STATES[self.action] == (JobState.DELETED,)
         matching = (self.query.narrow(state=JobState.DELETED) if is_for_deleted else self.query).states
+        if self.action is BulkAction.MOVE and set(matching) == {JobState.DEAD}:
+            return (JobState.DEAD,)  # they run again, so a wider query must not take them by accident
         return tuple(state for state in ACTION_STATES[self.action] if state in matching)
 
     def query_in(self, queue: str) -> JobQuery:

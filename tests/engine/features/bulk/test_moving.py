@@ -186,3 +186,19 @@ def test_job_moves_between_two_pages_although_the_first_had_steps(live_queue, ot
     moved = other.claim_one()
     assert (moved.id, moved.payload, moved.has_steps) == (job.id, b"2", False)
     assert live_queue.raw.keys(live_queue.key("job:*")) == []
+
+
+def test_dead_member_moves_only_if_the_query_asks_for_dead_jobs(live_queue, other, runner):
+    member, then = new_job("work", queue="line", unique_key="u"), new_job("then", queue="home")
+    live_queue.run(create_batch([member], then))
+    live_queue.kill(member.id)
+
+    assert runner.do("move", type="work").counts().total == 0
+    assert runner.do("move", type="work", state="dead").counts().done == 1
+
+    other.settle(other.claim_one(), Outcome.COMPLETE)
+    for queue in (live_queue, other):
+        queue.run(report_batch(queue.name, f"home/{then.id}"))
+        queue.audit()
+    members = live_queue.run(plans.read_job(then.id)).members
+    assert (members.completed, members.dead, members.open) == (1, 0, 0)

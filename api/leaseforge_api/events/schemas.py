@@ -80,6 +80,7 @@ class FollowedJobEvent(JobEvent, frozen=True):
     progress: ProgressResponse | None
     members: Members | None
     cancel_requested: bool
+    cancel_after_attempt: bool
 
 
 class WorkerEvent(Struct, frozen=True):
@@ -170,6 +171,7 @@ def followed_job_event(job: Job) -> FollowedJobEvent:
         progress=ProgressResponse(job.progress.percent, job.progress.note) if job.progress else None,
         members=job.members,
         cancel_requested=job.cancel_requested,
+        cancel_after_attempt=job.cancel_after_attempt,
     )
 
 

@@ -118,6 +118,7 @@ class JobResponse(Struct, frozen=True):
     ordered: bool
     cost: int
     cancel_requested: bool
+    cancel_after_attempt: bool
     group: str | None
     tags: list[str]
     search: list[str]
@@ -179,6 +180,7 @@ def job_response(job: Job, *, with_payload: bool, in_list: bool = False) -> JobR
         cost=job.cost,
         expires_at=instant_or_none(job.expires_at),
         cancel_requested=job.cancel_requested,
+        cancel_after_attempt=job.cancel_after_attempt,
         deletion=_deletion(job.deletion) if job.deletion else UNSET,
         group=job.group,
         tags=list(job.tags),
@@ -333,6 +335,7 @@ _NEVER_RUN = replace(
     releases=0,
     payload_masked=False,
     cancel_requested=False,
+    cancel_after_attempt=False,
     search=[],
     follow_ups=0,
 )

@@ -54,7 +54,8 @@ async def stack(
 async def restart(job: NamedDependency[JobAction], data: JSONBody[RestartRequest | None] = None) -> JobResponse:
     """Ends the lease, fences its worker and makes the job ready, without counting a failure.
 
-    The old attempt may run on, but its result is refused. A job with `cancel_requested` becomes cancelled.
+    The old attempt may run on, but its result is refused. A job with `cancel_requested` or `cancel_after_attempt`
+    becomes cancelled.
     """
     return await job.run_and_show("restart", partial(restart_job, attempt=data.attempt if data else None))
 

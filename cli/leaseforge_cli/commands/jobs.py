@@ -108,6 +108,7 @@ def show(id: str, as_json: bool) -> None:
         "releases",
         "follow_ups",
         "cancel_requested",
+        "cancel_after_attempt",
         "ordered",
         "payload_masked",
     )

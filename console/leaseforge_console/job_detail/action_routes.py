@@ -151,7 +151,7 @@ async def confirm_action(ctx: RequestContext, job: Job, verb: str, notice: str =
     """Shows the dialog of an action, or says why the job's state does not allow it."""
     if job.state not in JOB_RULES[verb].states:
         return await render_unavailable(ctx, job.id, describe_state(job.state))
-    if verb in ("cancel", "restart") and job.cancel_requested:
+    if (verb in ("cancel", "restart") and job.cancel_requested) or (verb == "restart" and job.cancel_after_attempt):
         return await render_unavailable(ctx, job.id, "Cancellation was already requested.")
     is_still_running = verb in ("requeue", "retry", "promote") and find_unstopped(job, await ctx.snapshot())
     name = "Retry" if verb == "requeue" else verb.capitalize()

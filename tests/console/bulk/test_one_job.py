@@ -2,6 +2,7 @@
 
 import pytest
 
+from leaseforge.client import plans
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job
@@ -129,3 +130,28 @@ async def test_a_move_with_too_many_open_operations_says_so(operator, store):
     _, answer = await tick_and_confirm(operator, "/console/jobs", "move", job_id, to_queue="slow")
 
     assert "You have 5 open operations." in await operator.text(answer.headers["hx-redirect"])
+
+
+async def test_dead_job_is_moved_and_retried_from_its_page(operator, store):
+    await store.run(enqueue_job(new_job("other", queue="slow")))
+    job_id = await add_job(store, "dead")
+    path = f"/console/jobs/{job_id}/move?state=dead"
+
+    assert path in (await operator.get(f"/console/jobs/{job_id}")).text
+    dialog = (await operator.get(path)).text
+    assert f'action="{path}"' in dialog
+    await operator.post(path, hidden_fields(dialog, path) | {"to_queue": "slow"})
+
+    job = await store.run(get_job(job_id))
+    assert (job.queue, job.state) == ("slow", "ready")
+
+
+async def test_job_that_is_cancelled_after_its_attempt_says_so_and_cannot_restart(operator, store):
+    job_id = await add_job(store, "running")
+    await store.run(plans.cancel(job_id, None, interrupt=False))
+
+    page = await operator.text(f"/console/jobs/{job_id}")
+
+    assert ("will not run again" in page, "Cancel…" in page, "Restart job" in page) == (True, True, False)
+    assert "Cancellation requested" in await operator.text("/console/jobs")
+    assert "already requested" in await operator.text(f"/console/jobs/{job_id}/restart")

@@ -57,6 +57,7 @@ def age_errors(raw):
         (20, 19, Outcome.COMPLETE, True),
         (20, 20, Outcome.COMPLETE, False),
         (20, 20, Outcome.SNOOZE, False),
+        (20, 20, Outcome.CONTINUE, False),
         (20, 20, Outcome.FAIL, False),
     ],
 )

@@ -47,6 +47,20 @@ def test_tasks_guide_retries_by_status(status, state, monkeypatch):
     assert run_task(run_python("guides/tasks.md")["notify"].job("https://example.com", 7)).state is state
 
 
+def test_tasks_guide_stores_the_jobs_of_every_page(client, monkeypatch):
+    def get(url, params, **_):
+        return httpx.Response(200, json=[[7, 8], [9], []][params["page"] - 1], request=httpx.Request("GET", url))
+
+    monkeypatch.setattr(httpx, "get", get)
+    guide = run_python("guides/tasks.md")
+
+    guide["import_orders"].enqueue("https://example.com")
+    Worker([guide["import_orders"], guide["print_label"]]).run_until_idle()
+
+    assert len(list(client.jobs("type:print_label state:completed"))) == 3
+    assert run_task(guide["print_all"].job([7]), cancelled=True).state is JobState.CANCELLED
+
+
 def test_client_guide(client, capsys):
     tasks, separator, first_calls = sources("guides/client.md", "python")[0].partition("\njob = ")
     guide = {}

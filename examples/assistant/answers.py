@@ -10,7 +10,7 @@ from leaseforge import current_context, task
 output = Redis.from_url(os.environ["OUTPUT_REDIS_URL"], decode_responses=True, max_connections=1000)
 
 
-@task(queue="model", cost=lambda prompt: len(prompt) / 4 + 100, expires=600, keep_result=3600)
+@task(queue="model", cost=lambda prompt: len(prompt) / 4 + 100, priority=5, expires=600, keep_result=3600)
 async def answer(prompt: str) -> str:
     ctx = current_context()
     key, whole = f"output:{ctx.job_id}", ""

@@ -26,7 +26,7 @@ def load(name: str) -> str:
     return (FOLDER / Path(name).name).read_bytes().decode()
 
 
-@task(queue="model", cost=PART_LENGTH / 2, max_attempts=3)
+@task(queue="model", cost=PART_LENGTH / 2, max_attempts=3, expires=86_400)
 async def translate_part(name: str, start: int) -> str:
     text = await asyncio.to_thread(load, name)
     translation = await complete(f"Translate: {text[start : start + PART_LENGTH]}")  # a plain call, not a job

@@ -29,7 +29,7 @@ class SharedCall:
 call: SharedCall | None = None
 
 
-@task(queue="embeddings", max_attempts=3, retry_delay=1)
+@task(queue="embeddings", max_attempts=3, retry_delay=1, expires=86_400)
 async def embed(text: str) -> list[float]:
     global call
     if current_context().job.failures:  # retry alone, because one bad text fails a whole call

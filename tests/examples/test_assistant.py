@@ -162,6 +162,18 @@ def test_stop_button_ends_the_call_and_the_stream(assistant):
     eventually_sync(lambda: [call["is_streaming"] for call in assistant.calls("stop now")] == [False])
 
 
+def test_answer_passes_waiting_work(assistant):
+    assistant.client.set_limits("model", max_running=1)
+    assistant.client.pause("model")
+    earlier = assistant.complete("turn of a document")
+    assistant.ask("turn of a user")
+
+    assistant.client.resume("model")
+
+    assistant.results([earlier])
+    assert [call["texts"] for call in assistant.calls("turn of")] == [["turn of a user"], ["turn of a document"]]
+
+
 def test_unknown_answer_is_not_found(assistant):
     assert assistant.http.get(f"{assistant.web_url}/answers/{named_job('answer').id}").status_code == 404
 

@@ -100,10 +100,10 @@ def _add_jobs(client: Client) -> dict[str, str]:
 
 
 def _add_statistics(product: Product) -> None:
-    """Writes the last eight days, and the next minutes so that the rates hold while the pictures are taken."""
+    """Writes the last 90 days, and the next minutes so that the rates hold while the pictures are taken."""
     now = int(time.time())
     with raw_client(product.redis_url) as raw, raw.pipeline(transaction=False) as pipeline:
-        for step in (BucketSize.TEN_SECONDS, BucketSize.FIVE_MINUTES, BucketSize.HOUR):
+        for step in BucketSize:
             for back in range(-60 if step is BucketSize.TEN_SECONDS else 0, KEPT_BUCKETS[step]):
                 bucket, total = now // step - back, Counter[str]()
                 seconds = step if back or step is BucketSize.TEN_SECONDS else now % step

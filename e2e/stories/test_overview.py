@@ -78,8 +78,8 @@ def test_expired_jobs_open_an_incident_that_leads_to_them_and_can_be_marked_as_k
     entry.get_by_role("link", name="See jobs").click()
     expect(page.locator("#jobs")).to_contain_text("of 890 jobs")
     console.open("/queues/codes")
-    expect(page.locator("#queue-summary")).to_contain_text("Failure rate0%")
-    expect(page.locator("#waiting-chart")).to_contain_text("Expired")
+    expect(page.locator("#queue-summary")).to_contain_text("Failed attempts0%")
+    expect(page.locator("#throughput")).to_contain_text("Expired")
     console.watch.check_widths()
 
     console.go_to("Overview")

@@ -90,6 +90,11 @@ def fails_in_child(file: str, is_bad: bool) -> None:
     steps.run("charge" if is_bad else "ship", fail_once, file, PermanentFailure)
 
 
+@task(isolate=True, retry_delay=0.01)
+def retries_in_child(file: str) -> None:
+    Steps().run("ship", fail_once, file, OSError)
+
+
 def _signal_once(file: str, place: str, number: signal.Signals) -> None:
     if place not in notes(Path(file)):
         note(file, place)

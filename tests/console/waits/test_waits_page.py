@@ -268,3 +268,11 @@ async def test_reindex_lists_a_type_whose_jobs_an_earlier_release_has_completed(
     queue.run(reindex_queue(queue.name))
 
     assert "collect line" in await viewer.text("/console/waits")
+
+
+async def test_a_retrying_job_names_its_step_also_if_that_is_its_first(viewer, queue):
+    job = start(queue, type="collect")
+    queue.settle(job, Outcome.FAIL, delay_ms=60_000, step="book: <b>")
+
+    assert "collect line book: <b> Retrying 0 0 1" in await viewer.text("/console/waits")
+    assert "failed in the step “book: <b>”" in await viewer.text(f"/console/jobs/{job.id}")

@@ -180,6 +180,7 @@ def _failed(job: ClaimedJob, policy: RetryPolicy, failure: Failure, release: str
         revision=_with_options(failure.revision, job),
         is_polling=failure.is_polling,
         is_expected=failure.is_expected,
+        step=failure.step,
     )
 
 

@@ -15,6 +15,7 @@ end
 
 -- Adds the attempt of a running job to its history, and keeps the last 20. Call it before the job loses its token.
 -- `entry` has the outcome `o`, and may have the kind, message and traceback of an error: `k`, `m`, `t`.
+-- `p` is the step that raised it.
 -- A history of the wrong type is replaced.
 local function add_to_history(job, entry)
   entry.n, entry.w, entry.f = int_or_zero(job.attempts), job.worker or '', string.match(job.token or '', '^%d*')

@@ -7,7 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from leaseforge import Client
 from tests.support.docs import sources
+from tests.support.leaseforge_processes import LEASEFORGE
 from tests.support.processes import ProcessGroup
 from tests.support.sentry import FILE_TRANSPORT, sentry_events, sentry_spans, use_sdk
 
@@ -86,6 +88,16 @@ with request, Client() as client:
     Worker([*TASKS, trace_id], lease=3).run_until_idle(skip_delays=True, timeout=90)
     results = {"eager": eager, "untraced": list(map(client.result, untraced)), "context": named_job("any").context}
 print("results:", json.dumps(results))
+"""
+SHUTDOWN = """
+import time
+from leaseforge import task
+
+@task(isolate=True)
+def unaware(ctx):
+    print("begun")
+    while ctx._run._stop_reason is None:  # the public property would count as having seen the shutdown
+        time.sleep(0.01)
 """
 TRACE = "a" * 32
 DEAD = ["bad_payload", "bad_step", "coroutine", "isolated", "slow", "thread"]
@@ -191,3 +203,15 @@ def test_without_the_integration_sentry_gets_only_dead_jobs_and_jobs_store_nothi
     assert not [span for span in result.spans if (span["op"] or "").startswith("queue.")]
     assert sorted(event["tags"]["job_type"] for event in result.events) == DEAD
     assert {event["exception"]["values"][-1]["mechanism"]["handled"] for event in result.events} == {True}
+
+
+def test_span_does_not_repeat_an_isolated_job_that_finishes_during_a_shutdown(processes, tmp_path, redis_url):
+    (tmp_path / "shop.py").write_text(FILE_TRANSPORT + DEFAULTS + TRACING + SHUTDOWN)
+    command = [*LEASEFORGE, "worker", "shop", "--drain=0", "--metrics-addr=off"]
+
+    with Client(redis_url) as client:
+        job = client.enqueue("unaware")
+        with processes(command, cwd=tmp_path, env={"LEASEFORGE_REDIS_URL": redis_url}) as worker:
+            worker.wait_for_output("begun")
+
+        assert client.job(job).state == "completed"

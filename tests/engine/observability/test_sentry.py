@@ -205,6 +205,13 @@ def test_without_the_integration_sentry_gets_only_dead_jobs_and_jobs_store_nothi
     assert {event["exception"]["values"][-1]["mechanism"]["handled"] for event in result.events} == {True}
 
 
+def test_frames_of_an_error_do_not_show_the_claim_with_its_raw_payload(run):
+    events = json.dumps(run(3, TRACING).events)
+
+    assert '"vars"' in events
+    assert "Claim(" not in events
+
+
 def test_span_does_not_repeat_an_isolated_job_that_finishes_during_a_shutdown(processes, tmp_path, redis_url):
     (tmp_path / "shop.py").write_text(FILE_TRANSPORT + DEFAULTS + TRACING + SHUTDOWN)
     command = [*LEASEFORGE, "worker", "shop", "--drain=0", "--metrics-addr=off"]

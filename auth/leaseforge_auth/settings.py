@@ -130,7 +130,7 @@ class AuthSettings:
         "LEASEFORGE_SESSION_TTL",
         default=12 * 3600.0,
         parse=seconds(60, 30 * 86_400),
-        help="a browser session expires this long after login",
+        help="a browser session expires this long after sign-in",
     )
     admin_user: str = setting(
         "LEASEFORGE_ADMIN_USER", default="admin", parse=username, help="username of the first administrator"

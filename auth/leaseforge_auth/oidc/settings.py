@@ -170,7 +170,7 @@ class OidcSettings:
         "LEASEFORGE_OIDC_PROVIDER_NAME",
         default="",
         parse=short_name,
-        help='provider name on the login button: "Continue with ..."',
+        help='provider name on the sign-in button: "Continue with ..."',
     )
     scopes: str = setting(
         "LEASEFORGE_OIDC_SCOPES",
@@ -218,7 +218,7 @@ class OidcSettings:
         "LEASEFORGE_OIDC_RETURN_URLS",
         default=(),
         parse=return_urls,
-        help="URLs of other applications that may receive a one-time code after login",
+        help="URLs of other applications that may receive a one-time code after sign-in",
     )
     trust_email: bool = setting(
         "LEASEFORGE_OIDC_TRUST_EMAIL",
@@ -242,7 +242,7 @@ class OidcSettings:
         "LEASEFORGE_OIDC_LOGIN_INTERVAL",
         default=float(DEFAULT_LOGIN_INTERVAL_S),
         parse=seconds(60, MAX_TTL_S),
-        help="new personal API tokens of single sign-on accounts stop working this long after their owner's last login",
+        help="new personal API tokens of single sign-on accounts pause this long after their owner's last sign-in",
     )
 
     def __post_init__(self) -> None:

@@ -21,6 +21,7 @@ from tests.console import sample
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.support.bulk_rounds import TOMORROW, order
 from tests.support.raw_client import raw_client
+from tests.support.secure_redis import secure_url
 from tests.support.waiting import eventually
 from tests.worker.workers import a_worker, counts, enqueue, many
 
@@ -388,7 +389,7 @@ async def test_run_now_in_an_outage_warns_of_last_attempts_and_tries_ten_first(o
     async def has_counts(**expected):
         return await counts(store) == expected
 
-    async with a_worker(redis_url, text_while_down):
+    async with a_worker(secure_url(redis_url, "worker"), text_while_down):
         [job_id, *_] = await enqueue(store, *many("text", 40, {}))
         await eventually(lambda: has_counts(retrying=40))
         assert "Run now…" in await operator.text(f"/console/jobs/{job_id}")

@@ -6,6 +6,7 @@ import pytest
 
 from leaseforge import StepFailed, Steps, current_context, task
 from leaseforge.model.validation import new_job
+from tests.support.secure_redis import secure_url
 from tests.worker.workers import a_worker, ended, enqueue
 
 
@@ -33,7 +34,7 @@ def order(reserves_at: int, charges_at: int, undoes: bool) -> None:
 )
 async def test_each_step_counts_from_one(operator, store, redis_url, reserves_at, charges_at, undoes, numbers):
     payload = {"reserves_at": reserves_at, "charges_at": charges_at, "undoes": undoes}
-    async with a_worker(redis_url, order):
+    async with a_worker(secure_url(redis_url, "worker"), order):
         [job_id] = await enqueue(store, new_job("order", payload))
         await ended(store, job_id)
 

@@ -11,10 +11,16 @@ from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.live.snapshot_cache import read_snapshot
 from tests.control.incidents.attempts import start_retries
 from tests.support import eventually
+from tests.support.secure_redis import secure_url
 from tests.worker.workers import a_worker, counts, enqueue, many
 
 ON_CALL = AlertFilter(critical_only=True)
 celery = Celery("shop")
+
+
+@pytest.fixture
+def worker_url(redis_url):
+    return secure_url(redis_url, "worker")
 
 
 async def wait_until_idle(store):
@@ -77,8 +83,8 @@ async def choose(store, *workers, only=None):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("max_attempts", [1, 5])
-async def test_a_worker_that_claims_a_burst_of_bad_data_is_not_blamed(store, redis_url, max_attempts):
-    async with a_worker(redis_url, import_row) as unlucky, a_worker(redis_url, import_row) as other:
+async def test_a_worker_that_claims_a_burst_of_bad_data_is_not_blamed(store, worker_url, max_attempts):
+    async with a_worker(worker_url, import_row) as unlucky, a_worker(worker_url, import_row) as other:
         for worker in (other, unlucky, other):
             await choose(store, unlucky, other, only=worker)
             await run(store, many("import_row", 25, {"is_valid": worker is other}, max_attempts=max_attempts))
@@ -90,10 +96,10 @@ async def test_a_worker_that_claims_a_burst_of_bad_data_is_not_blamed(store, red
 
 
 @pytest.mark.slow
-async def test_a_worker_whose_jobs_complete_elsewhere_is_blamed_once_nothing_else_explains_it(store, redis_url):
-    async with a_worker(redis_url, import_row_on_full_disk) as bad:
+async def test_a_worker_whose_jobs_complete_elsewhere_is_blamed_once_nothing_else_explains_it(store, worker_url):
+    async with a_worker(worker_url, import_row_on_full_disk) as bad:
         await run(store, many("import_row", 25, {}))
-        async with a_worker(redis_url, import_row) as good:
+        async with a_worker(worker_url, import_row) as good:
 
             async def find_blamed_after(worker, work):
                 await choose(store, bad, good, only=worker)
@@ -110,13 +116,13 @@ async def test_a_worker_whose_jobs_complete_elsewhere_is_blamed_once_nothing_els
 
 
 @pytest.mark.parametrize("max_attempts", [1, 5])
-async def test_a_worker_that_keeps_failing_while_another_completes_is_blamed(store, redis_url, max_attempts):
+async def test_a_worker_that_keeps_failing_while_another_completes_is_blamed(store, worker_url, max_attempts):
     async def both_have_run_jobs():
         await run(store, many("import_row", 2, {}, max_attempts=max_attempts))
         found = await counts(store)
         return len(found) == 2 and min(found.values()) >= 40
 
-    async with a_worker(redis_url, import_row_on_full_disk) as bad, a_worker(redis_url, import_row) as good:
+    async with a_worker(worker_url, import_row_on_full_disk) as bad, a_worker(worker_url, import_row) as good:
         await choose(store, bad, good)
         await eventually(both_have_run_jobs, within_s=30, every_s=0.01)
 
@@ -156,8 +162,8 @@ def workflow(failures: int) -> None:
 @pytest.mark.parametrize(
     ("name", "failures"), [("raises", 1), ("retry_in_except", 2), ("autoretry", 2), ("workflow", 1)]
 )
-async def test_failures_are_a_warning_while_their_jobs_then_complete(store, redis_url, name, failures):
-    async with a_worker(redis_url, celery, raises, retry_in_except, workflow):
+async def test_failures_are_a_warning_while_their_jobs_then_complete(store, worker_url, name, failures):
+    async with a_worker(worker_url, celery, raises, retry_in_except, workflow):
         await run(store, many(name, 25, {"failures": failures}))
         for _ in range(failures):
             await retry(store)
@@ -170,8 +176,8 @@ async def test_failures_are_a_warning_while_their_jobs_then_complete(store, redi
 
 
 @pytest.mark.parametrize("failures_of_others", [0, 1])
-async def test_a_partial_outage_is_critical(store, redis_url, failures_of_others):
-    async with a_worker(redis_url, raises):
+async def test_a_partial_outage_is_critical(store, worker_url, failures_of_others):
+    async with a_worker(worker_url, raises):
         await run(store, many("raises", 30, {"failures": 9}) + many("raises", 10, {"failures": failures_of_others}))
         if failures_of_others:
             await retry(store)

@@ -78,6 +78,6 @@ def test_entries_of_a_custom_scheduler_run_on_a_worker(start, redis_url, tmp_pat
     (tmp_path / "own.py").write_text(OWN_SCHEDULER)
 
     start("leaseforge_cli", "worker", "mailer")
-    start(*COMMAND.split()[:-1], "own:EverySecond")
+    start(*COMMAND.split()[:-1], "own:EverySecond", CELERY_BROKER_URL="removed://")
 
     assert set(wait_for_addresses(redis_url, 2)) == {"ada"}

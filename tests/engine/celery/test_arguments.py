@@ -66,3 +66,10 @@ def test_send_task_uses_another_applications_task_only_if_the_call_fits_it(app, 
     job = client.job(app.send_task("process", **call).id)
 
     assert (job.queue, job.priority) == expected
+
+
+def test_send_task_runs_the_eager_task_of_another_application(app, client):
+    app.conf.task_default_queue = "billing"
+    Celery("images", task_always_eager=True).task(name="process", queue="gpu")(lambda image: image)
+
+    assert app.send_task("process", kwargs={"image": 7}).result == 7

@@ -1,20 +1,15 @@
-"""Finds the job types that have steps, and counts their jobs."""
+"""Finds the job types that have steps."""
 
-from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from leaseforge.core.queries.queues import read_each
-from leaseforge.features.search.counts import counters_call
 from leaseforge.model import limits
-from leaseforge.model.decoding import int_or_zero, read_fields
-from leaseforge.model.jobs import JobState
 from leaseforge.store.call import Call, Plan, script_call
 
 WorkflowKey = tuple[str, str]
 """A queue and a job type."""
-_COUNTED = tuple(state for state in JobState if state is not JobState.DELETED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,18 +43,3 @@ def find_workflows_call(queue: str) -> Call[Workflows]:
         return found
 
     return script_call("find_workflows", queue, (("limit", limits.CHUNK),), read)
-
-
-def count_states(workflows: Iterable[WorkflowKey]) -> Plan[dict[WorkflowKey, Counter[str]]]:
-    """Counts the jobs of each type by state, with one call for each queue. Leaves out types without jobs."""
-    fields: defaultdict[str, list[str]] = defaultdict(list)
-    for queue, job_type in workflows:
-        fields[queue] += [f"{state}:{job_type}" for state in _COUNTED]
-    replies = yield from read_each(list(fields), lambda queue: counters_call(queue, fields[queue]), lambda *_: None)
-    counts: defaultdict[WorkflowKey, Counter[str]] = defaultdict(Counter)
-    for queue, reply in zip(fields, replies, strict=True):
-        for field, value in read_fields(reply or []).items():
-            state, _, job_type = field.partition(":")
-            if count := int_or_zero(value):
-                counts[queue, job_type][state] = count
-    return dict(counts)

@@ -37,7 +37,7 @@ def main() -> None:
 def sign_in(browser: Browser, url: str) -> Console:
     """Opens the overview in a new window."""
     page = browser.new_page(viewport={"width": 1440, "height": 900}, reduced_motion="reduce")
-    page.set_default_timeout(120_000)
+    page.set_default_timeout(240_000)
     console = Console(page, Watch(page, scripted=True), url)
     console.log_in(*ADMIN)
     console.heading().get_by_text("Overview").wait_for()
@@ -45,9 +45,9 @@ def sign_in(browser: Browser, url: str) -> Console:
 
 
 def take_demo_tour(console: Console) -> None:
-    """Waits for the end of the demo's first minute, then saves its pictures."""
+    """Waits until the chart of the demo has some bars, then saves its pictures."""
     page = console.page
-    page.locator(".incident").filter(has_text="is stuck").filter(has_text="1 min").locator(".menu").wait_for()
+    page.locator(".incident").filter(has_text="is stuck").filter(has_text="3 min").locator(".menu").wait_for()
     save(page, "overview", height=892)
 
     console.open("/leases")
@@ -59,7 +59,7 @@ def take_demo_tour(console: Console) -> None:
     page.get_by_role("link", name="ask a manager").click()
     page.get_by_role("link", name="order 4").click()
     page.get_by_role("link", name="Approve…").wait_for()
-    save(page, "steps", height=896)
+    save(page, "steps", height=880)
 
 
 def take_tour(console: Console, failed_job: str) -> None:

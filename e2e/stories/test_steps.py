@@ -33,7 +33,7 @@ def test_an_order_is_rejected_retried_from_its_approval_and_approved(visit, prod
     console.watch.check_widths()
     page.locator(f"#job-{job.id} a.row").click()
     expect(steps.get_by_role("link", name="reserve item 5")).to_be_hidden()
-    expect(steps).to_contain_text("failed in the step “check credit”")
+    expect(steps).to_contain_text("failed in “check credit”")
     steps.get_by_text("8 finished steps").click()
     steps.get_by_role("link", name="Reject…").click()
     dialog.get_by_label("Reason").fill("over the credit limit")

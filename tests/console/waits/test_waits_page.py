@@ -275,4 +275,4 @@ async def test_a_retrying_job_names_its_step_also_if_that_is_its_first(viewer, q
     queue.settle(job, Outcome.FAIL, delay_ms=60_000, step="book: <b>")
 
     assert "collect line book: <b> Retrying 0 0 1" in await viewer.text("/console/waits")
-    assert "failed in the step “book: <b>”" in await viewer.text(f"/console/jobs/{job.id}")
+    assert "failed in “book: <b>”" in await viewer.text(f"/console/jobs/{job.id}")

@@ -25,7 +25,9 @@ PLACES = (
 TEXT = {"", ".css", ".html", ".js", ".json", ".md", ".py", ".sh", ".template", ".toml", ".txt", ".yaml", ".yml"}
 DEPLOY_TEXT = {".Dockerfile", ".example"}
 INSTALL = r"\b(?:install|add|uvx|run --with)\b"
-BY_NAME = re.compile(rf"""(?<!/)leaseforge\[|{INSTALL}[^\n`]*\s["']?leaseforge(?=["'\s`=<>~@,]|$)""", re.MULTILINE)
+BY_NAME = re.compile(
+    rf"""(?<!/)leaseforge\[(?![\w,]+\] @ git\+)|{INSTALL}[^\n`]*\s["']?leaseforge(?=["'\s`=<>~@,]|$)""", re.MULTILINE
+)
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
 VERSION = re.compile(
     r"(?:leaseforge-|leaseforge-(?:server|worker)(?::|\s+newTag: )|ARG VERSION=)(\d+\.\d+\.\w+(?:\.dev\d+)?)"

@@ -186,7 +186,8 @@ HOOKS = (
 def around(registry: Registry, name: str) -> list[str]:
     seen: list[str] = []
     call: Any = registry.handler(name)
-    copy_context().run(call, SimpleNamespace(append=seen.append, _run=SimpleNamespace(steps=None)), None)
+    ctx = SimpleNamespace(append=seen.append, _run=SimpleNamespace(steps=None), _claimed=SimpleNamespace(context=""))
+    copy_context().run(call, ctx, None)
     return seen
 
 

@@ -49,7 +49,7 @@ async def test_page_shows_roles_and_permissions(ada: Visitor) -> None:
 
     assert "Created by Administrator" in text
     assert "Roles operator" in text
-    assert "Queues View, pause, resume, purge, set limits" in text
+    assert "Queues View, pause, resume, purge, edit settings" in text
     assert "Users" not in text
     assert "This browser" in text
     assert "No API tokens" in text

@@ -35,7 +35,7 @@ async def test_stuck_job_is_first_and_only_operators_get_actions(operator, viewe
 
     rows = live_regions((await operator.get(LEASES)).text)["leases"]
 
-    assert re.search("default · here:1 Stuck 22 min.* Show stack Restart job… Cancel… .* mail · here:1 Active", rows)
+    assert re.search("default · here:1 Stuck 22 min.* Show stack Restart job… Cancel… .* mail · here:1 Running", rows)
     assert "Restart" not in await viewer.text(LEASES)
     assert "1 running job" in await viewer.text(f"{LEASES}?queue=mail&worker={RUN_ID}&offset=-1")
     assert "No running job matches" in await viewer.text(f"{LEASES}?type=%3Cimg%3E")

@@ -162,7 +162,7 @@ async def test_a_retry_from_a_step_lists_what_runs_again(operator, queue):
     assert "state is now waiting" in await operator.text(f"{page}/steps/1/retry")
 
 
-async def test_history_numbers_only_the_failures_of_the_current_step(operator, queue):
+async def test_history_numbers_the_failures_of_each_step_from_one(operator, queue):
     job = start(queue)
     suspend(queue, job, StepKind.SLEEP, duration_ms=0)
     for step in ("", "", "charge"):
@@ -176,8 +176,8 @@ async def test_history_numbers_only_the_failures_of_the_current_step(operator, q
 
     text = await operator.text(f"/console/jobs/{job.id}")
 
-    assert (text.count("Attempt failed"), text.count("Attempt 1 "), "Earlier attempts" in text) == (2, 1, False)
-    assert text.index("Attempt failed") < text.index(" charge ") < text.index("Attempt 1 ") < text.index("Next attempt")
+    assert (text.count("Attempt 1 "), text.count("Attempt 2 "), "Earlier attempts" in text) == (2, 1, False)
+    assert text.index("Attempt 2 ") < text.index(" charge ") < text.rindex("Attempt 1 ") < text.index("Next attempt")
 
 
 async def test_a_thousand_steps_collapse_to_a_link_that_opens_their_pages(operator, queue):

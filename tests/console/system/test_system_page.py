@@ -50,7 +50,7 @@ async def test_full_redis_is_reported_here_and_on_the_overview(
     assert "Redis is 111% full. New jobs are being rejected." in page
     assert "100 B of 90 B (111%)" in page
     assert "1 min 30 s behind this server" in page
-    assert "System 1 low on memory" in page
+    assert "Admin 1 low on memory" in page
     assert "Critical: Redis is 111% full" in words((await viewer.get("/console")).text)
 
 

@@ -53,6 +53,7 @@ SHOW_CONTENT = """
     /console/jobs/{job_id}/payload /console/jobs/{job_id}/result /console/jobs/{job_id}/steps/{number} /console/leases
     /console/queues/{queue} /console/schedules/{schedule} /console/search /console/search/options
     /api/bulk /api/bulk/{operation_id} /console/operations /console/operations/{operation_id} /console/waits
+    /console/workflows
 """
 SHOW_NO_CONTENT = """
     /api/alerts /api/approvals /api/audit /api/audit/export /api/auth/me
@@ -83,6 +84,7 @@ QUERIES = {
     "/console/queues/{queue}": "by=Order",
     "/console/selected-queues": "action=pause&queue=ready",
     "/console/waits": "q=type:send_email",
+    "/console/workflows": "q=type:send_email",
     "/console/waits/confirm": "action=skip",
     "/console/search": "q=type:send_email",
     "/console/search/options": "q=type:send_email",

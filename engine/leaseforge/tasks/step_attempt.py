@@ -198,11 +198,18 @@ class StepAttempt:
             self.end = values.not_awaited(wait.step, wait.method)
 
     def _close_unawaited(self) -> None:
-        for call in self.calls:
-            if inspect.getcoroutinestate(call.coroutine) == inspect.CORO_CREATED:
-                call.coroutine.close()
-                self.unawaited.append(call)
+        """A call whose asyncio task was cancelled is given up on purpose."""
+        unstarted = [call for call in self.calls if inspect.getcoroutinestate(call.coroutine) == inspect.CORO_CREATED]
         self.calls.clear()
+        tasks = _tasks_by_coroutine() if unstarted else {}
+        for call in unstarted:
+            task = tasks.get(call.coroutine)
+            if task is None or not task.cancelling():
+                self.unawaited.append(call)
+            if task is None:
+                call.coroutine.close()
+            else:
+                task.cancel()
 
     def check_end(self) -> None:
         """Raises StepExit again if the task has caught it."""
@@ -230,3 +237,10 @@ class StepAttempt:
     def error(self) -> Exception | None:
         """The error that ends the attempt at a step, if any."""
         return self.end if isinstance(self.end, Exception) else None
+
+
+def _tasks_by_coroutine() -> dict[object, asyncio.Task[Any]]:
+    try:
+        return {task.get_coro(): task for task in asyncio.all_tasks()}
+    except RuntimeError:  # this thread has no event loop
+        return {}

@@ -339,6 +339,15 @@ def test_senders_route_applies_to_the_task_of_another_application(app, client):
     assert (scheduled.queue, scheduled.expires_ms, scheduled.expires_at) == ("images", 30_000, None)
 
 
+def test_task_of_another_application_keeps_its_options_in_the_senders_queue(app, client):
+    app.conf.task_default_queue = "web"
+    Celery("billing").task(name="bill", queue="billing", unique="once", key="acme")(lambda account: None)
+
+    [job_id] = {app.send_task("bill", kwargs={"account": 7}).id for _ in range(2)}
+
+    assert (client.job(job_id).queue, client.job(job_id).key) == ("web", "acme")
+
+
 def test_senders_router_is_asked_once_for_the_task_of_another_application(app, client):
     routes = cycle([{"queue": "first", "priority": 1}, {"queue": "second", "priority": 2}])
     app.conf.task_routes = lambda *call, **more: next(routes)

@@ -393,7 +393,10 @@ def test_retry_keeps_or_replaces_the_cost(app, client, of_task, of_call, of_retr
     assert [job.cost for job in client.jobs(f"queue:{of_retry.get('queue', 'celery')}")] == [cost]
 
 
-@pytest.mark.parametrize("attribute", [{"cost": 3000}, {"cost": "high"}, {"cost": lambda self: 5}, {"ordered": True}])
+@pytest.mark.parametrize(
+    "attribute",
+    [{"cost": 3000}, {"cost": "high"}, {"cost": lambda self: 5}, {"ordered": True}, {"ordered": True, "key": "acme"}],
+)
 def test_own_attributes_with_the_names_of_options_stay_attributes(app, client, attribute, caplog):
     @app.task(bind=True, **attribute)
     def bill(self): ...
@@ -407,5 +410,6 @@ def test_own_attributes_with_the_names_of_options_stay_attributes(app, client, a
 def test_order_is_refused_because_a_retry_can_be_a_new_job(app, charge):
     with pytest.raises(NotSupported, match="some retries"):
         charge.apply_async(["first"], key="acme", ordered=True)
+    base = type("Ordered", (app.Task,), {"task_options": {"key": "acme", "ordered": True}})
     with pytest.raises(NotSupported, match="some retries"):
-        app.task(name="event", key="acme", ordered=True, shared=False)(lambda: None).delay()
+        app.task(name="event", base=base, shared=False)(lambda: None).delay()

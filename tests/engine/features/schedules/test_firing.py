@@ -10,10 +10,20 @@ from typing import Any, TypeVar
 
 import pytest
 
-from leaseforge import BadInput, JobState, Schedule, ScheduleInCode, ScheduleInfo, ScheduleNotFound, StoreFull
+from leaseforge import (
+    BadInput,
+    JobState,
+    Schedule,
+    ScheduleInCode,
+    ScheduleInfo,
+    ScheduleNotFound,
+    StoreFull,
+    named_job,
+)
 from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.schedules import actions, calls
+from leaseforge.features.schedules.calls import pack_definition
 from leaseforge.features.schedules.firing import fire_due
 from leaseforge.model.errors import JournalFull
 from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
@@ -370,3 +380,9 @@ def test_schedules_are_limited_and_listed_in_pages(live_queue: LiveQueue, monkey
     page = live_queue.run(actions.list_schedules(offset=1, limit=2))
 
     assert ([info.name for info in page.schedules], page.total) == (["a2", "b1"], 4)
+
+
+def test_a_definition_with_a_cost_equals_the_one_that_is_read_back():
+    job, when = named_job("report", cost=5), Schedule(every=600)
+
+    assert pack_definition(job, when) == pack_definition(replace(job, cost=5.0), when)

@@ -1,6 +1,7 @@
 """Each way to change the primary on purpose, on the Redis of high-availability.md. With -s it prints its figures."""
 
 import asyncio
+import shutil
 import signal
 from types import SimpleNamespace
 
@@ -180,3 +181,26 @@ def test_gateway_and_journal_writer_follow_the_address(address, postgres, proces
         enqueue()
 
     assert address.machines.send(2, "ZCARD", "lf:{default}:ready") == 4
+
+
+@pytest.mark.soak
+def test_the_backup_of_a_replica_is_restored_as_the_manual_says(sentinel, tmp_path):
+    data = {machine: tmp_path / host(machine) / "appendonlydir" for machine in (1, 2, 3)}
+    with Client(sentinel.url("producer")) as client:
+        kept = client.enqueue("echo")
+        eventually_sync(lambda: sentinel.send(3, "ZCARD", "lf:{default}:ready"))
+        sentinel.servers[3].end()
+        shutil.copytree(data[3], tmp_path / "backup")
+        client.enqueue("echo")
+
+        for process in (*sentinel.sentinels.values(), *sentinel.servers.values()):
+            process.end()
+        for folder in data.values():
+            shutil.rmtree(folder)
+        shutil.copytree(tmp_path / "backup", data[1])
+        for start in (sentinel.start_server, sentinel.start_sentinel):
+            for machine in data:
+                start(machine)
+        sentinel.wait_for_replicas(1)
+
+        assert [job.id for job in client.jobs("queue:default")] == [kept.id]

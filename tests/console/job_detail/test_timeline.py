@@ -17,7 +17,7 @@ from leaseforge_worker.jobs.buffers import ProgressBuffer
 from tests.console.browsing import words
 from tests.console.sample import ago, job
 from tests.support.live_queue import LiveQueue
-from tests.support.steps import save, start, start_children, steps_of, suspend
+from tests.support.steps import finish_part, save, start, start_children, steps_of, suspend
 
 
 @pytest.fixture
@@ -154,3 +154,20 @@ async def test_a_job_without_steps_collapses_repeated_errors_and_shows_a_new_one
 
     assert "4 attempts with the same error" in page
     assert "OSError: refused" in page.partition('<details id="run-')[2].partition("</ol>")[2]
+
+
+async def test_an_earlier_part_with_waits_has_no_duration_and_no_false_follow_ups(viewer, queue):
+    parent = start(queue)
+    start_children(queue, parent, [queue.name])
+    queue.settle(queue.claim_one(), Outcome.COMPLETE)
+    for _ in range(2):
+        queue.make_due(parent.id)
+        finish_part(queue, queue.claim_one())
+    queue.make_due(parent.id)
+    suspend(queue, queue.claim_one(), StepKind.APPROVAL, "review")
+
+    text = (await viewer.text(f"/console/jobs/{parent.id}")).partition("Timeline")[2]
+
+    assert re.findall("Finished a part( after)?", text) == ["", " after"]
+    assert re.search("review .* Related jobs child .*Related · Completed", text)
+    assert "Follow-up ·" not in text

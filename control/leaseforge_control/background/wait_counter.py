@@ -2,9 +2,9 @@
 
 import asyncio
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 
 import structlog
@@ -35,6 +35,8 @@ class WaitCounts:
     groups: tuple[WaitGroup, ...]
     counted_at: datetime
     uncounted: tuple[str, ...] = ()
+    held: Mapping[tuple[str, str], int] = field(default_factory=dict)
+    """The number of held jobs by queue and type."""
 
 
 class WaitCounter:
@@ -69,6 +71,7 @@ class WaitCounter:
             tuple(group for part in parts for group in part.groups),
             min((part.counted_at for part in parts if part.groups), default=snapshot.now),
             tuple(name for name in large if name not in self._counts),
+            {key: count for part in parts for key, count in part.held.items()},
         )
 
     def last_total(self, snapshot: Snapshot) -> int:
@@ -121,6 +124,7 @@ class WaitCounter:
 
     async def _count(self, queue: str, now: datetime) -> WaitCounts:
         try:
-            return WaitCounts(tuple(await self._store.run(count_waits(queue))), now)
+            groups, held = await self._store.run(count_waits(queue))
         except WrongKeyType:  # one damaged key must not break every page
             return WaitCounts((), now)
+        return WaitCounts(tuple(groups), now, held={(queue, job_type): count for job_type, count in held.items()})

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, requeue_job
 from leaseforge.core.transitions.steps import decide_step
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.search.reindex import reindex_queue
@@ -25,7 +25,7 @@ from tests.console.browsing import words
 from tests.control.actions.limited import check_refusal, limit_root
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
-from tests.support.steps import save, start, steps_of, suspend
+from tests.support.steps import finish_part, save, start, steps_of, suspend
 
 
 @pytest.fixture
@@ -202,7 +202,7 @@ def test_a_queue_without_steps_is_not_read(queue, monkeypatch):
     monkeypatch.setattr(queries.limits, "CHUNK", 1)
     queue.add(delay_ms=60_000)
 
-    assert queue.run(queries.scan_waits_call(queue.name, b"", b"")) == [[], []]
+    assert queue.run(queries.scan_waits_call(queue.name, b"", b"")) == [[], [], []]
     add_waits(queue, 1, StepKind.SLEEP)
     assert queue.run(queries.scan_waits_call(queue.name, b"", b""))[0]
 
@@ -276,3 +276,39 @@ async def test_a_retrying_job_names_its_step_also_if_that_is_its_first(viewer, q
 
     assert "collect line book: <b> Retrying 0 0 1" in await viewer.text("/console/waits")
     assert "failed in “book: <b>”" in await viewer.text(f"/console/jobs/{job.id}")
+
+
+async def test_a_held_workflow_counts_as_waiting(viewer, queue):
+    suspend(queue, start(queue, type="ship", key="acme", ordered=True), StepKind.APPROVAL)
+    for job_type in ("ship", "plain"):
+        queue.add(type=job_type, key="acme", ordered=True)
+    queue.add(type="ship", delay_ms=60_000)
+    assert not queue.claim(2)
+
+    page = (await viewer.get("/console/waits")).text
+
+    assert re.findall(r'data-label="Waiting">(\d+)', page) == ["1"]
+
+
+@pytest.mark.parametrize("is_waiting", [True, False])
+@pytest.mark.parametrize(("restart", "done"), [("continue", "2"), ("requeue", "2"), ("from step", "3")])
+async def test_removed_steps_are_not_drawn(viewer, queue, restart, done, is_waiting):
+    job = start(queue)
+    save(queue, job, "first")
+    for _ in range(2):
+        save(queue, job, "removed")
+        if restart == "continue":
+            finish_part(queue, job)
+            queue.make_due(job.id)
+        else:
+            first = steps_of(queue, job.id)["removed"].number if restart == "from step" else None
+            queue.settle(job, Outcome.COMPLETE)
+            queue.run(requeue_job(job.id, action_id=f"op-{job.fence}", from_step=first))
+        job = queue.claim_one()
+    for name in ("pack", "send"):
+        save(queue, job, name)
+    if is_waiting:
+        suspend(queue, job, StepKind.APPROVAL)
+
+    for path in ("/console/waits", f"/console/jobs/{job.id}"):
+        assert set(re.findall(r"(\d+) steps done", (await viewer.get(path)).text)) == {done}

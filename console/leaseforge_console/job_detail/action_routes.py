@@ -42,7 +42,7 @@ class ActionForm(Struct, frozen=True):
 # Each verb has a dialog and a form: its action, and the message after it.
 _PLAIN_ACTIONS: dict[str, tuple[Callable[..., Awaitable[ResultCode]], str]] = {
     "retry": (actions.retry_job, "Job retried."),
-    "promote": (actions.promote_job, "The job is ready to run."),
+    "promote": (actions.promote_job, "The job is due now."),
     "requeue": (actions.requeue_job, "The job will run again."),
 }
 

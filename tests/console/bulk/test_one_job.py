@@ -48,7 +48,7 @@ async def tick_and_confirm(visitor, page, action, job_id, **typed):
         ("jobs", "deleted", "restore", {}, "Job restored.", {"state": "scheduled"}),
         ("jobs", "deleted", "erase", {}, "It cannot be restored.", {}),
         ("leases", "running", "restart", {}, "Job restarted.", {"state": "ready"}),
-        ("delayed", "scheduled", "promote", {}, "The job is ready to run.", {"state": "ready"}),
+        ("delayed", "scheduled", "promote", {}, "The job is due now.", {"state": "ready"}),
         ("delayed", "scheduled", "cancel", {}, "Job cancelled.", {"state": "cancelled"}),
         ("delayed", "scheduled", "reprioritise", {"priority": " 7"}, "Priority changed to 7.", {"priority": 7}),
         ("delayed", "scheduled", "move", {"to_queue": "slow"}, "Job moved to slow.", {"queue": "slow"}),

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.core.transitions.worker import exchange_call
@@ -173,6 +174,39 @@ async def test_held_job_and_its_queue_link_to_the_job_in_front(viewer, store):
     assert f'href="/console/jobs/{first}"' in (await viewer.get(f"/console/jobs/{held}")).text
     assert f'href="/console/jobs/{first}">job {first[:8]}' in (await viewer.get("/console/queues/default")).text
     assert "must end first" not in await viewer.text(f"/console/jobs/{first}")
+
+
+@pytest.mark.parametrize("hold", [{"ordered": True}, {"key_limit": 1}])
+async def test_run_now_is_not_offered_for_a_held_job(operator, store, hold):
+    _, held = await start_first_of_two(store, **hold)
+
+    for path in (f"/console/jobs/{held}", "/console/jobs?q=state:held", "/console/jobs?q=state:ready state:held"):
+        text = await operator.text(path)
+        assert ("Run now" in text, "Move…" in text) == (False, True), path
+    assert 'data-states="held"' in (await operator.get("/console/jobs")).text
+
+
+@pytest.mark.parametrize(("hold", "can_help"), [({"ordered": True}, False), ({"key_limit": 1}, False), ({}, True)])
+async def test_banner_offers_settings_only_if_they_can_help(operator, store, hold, can_help):
+    await store.run(configure_queue("default", {"key_limit": 1 if can_help else 5}))
+    await start_first_of_two(store, **hold)
+
+    _, after = (await operator.text("/console/queues/default")).split("holds back 1 job. ")
+
+    assert after.startswith("Edit settings") is can_help
+
+
+@pytest.mark.parametrize(
+    ("limits", "fields"),
+    [({"rate": 5}, {"cost": 2700}), ({"key_rate": 5}, {"cost": 2700}), ({"rate": 99}, {"ordered": True})],
+)
+async def test_a_debt_or_an_order_leaves_the_time_to_empty_unknown(store, limits, fields):
+    await store.run(configure_queue("default", limits))
+    await start_first_of_two(store, **fields)
+
+    row = views.QueueRow(await store.run(get_queue("default")), None, workers=1, slots=4)
+
+    assert row.time_to_empty(Rate(enqueued=0, completed=1)) == "unknown"
 
 
 async def test_overview_names_a_blocked_line_once(viewer, store, redis_url):

@@ -18,6 +18,7 @@ ENDS = {
     "crash": "retrying",
     "snooze": "retrying",
     "release": "ready",
+    "continue": "scheduled",
     "suspend": "scheduled",
     "cancelled": "cancelled",
 }

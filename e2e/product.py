@@ -14,6 +14,7 @@ from pathlib import Path
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from tests.cluster.topologies import running_databases
 from tests.support import Process, eventually_sync, free_port
+from tests.support.sentry import LOOPBACK_ONLY
 
 ADMIN = ("admin", "an operator's long password")
 VIEWER = ("vera", "a viewer's long password")
@@ -113,7 +114,9 @@ def running(
 
 def _start(folder: Path, settings: Mapping[str, str]) -> Process:
     clean = {name: None for name in os.environ if name.startswith("LEASEFORGE_")}
-    return Process([_LEASEFORGE, "server"], output_file=folder / "server.log", env={**clean, **settings})
+    (folder / "sitecustomize.py").write_text(LOOPBACK_ONLY)  # because it sends alerts
+    env = {**clean, "PYTHONPATH": str(folder), **settings}
+    return Process([_LEASEFORGE, "server"], output_file=folder / "server.log", env=env)
 
 
 def _wait_until_alive(url: str, server: Process) -> None:

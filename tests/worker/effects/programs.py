@@ -97,7 +97,9 @@ class Application:
             member = Member(current_context().job_id, path, parent, parent_step)
             await Attempt(self, flow, release, member).block(self.programs[path])
             if path + NEXT_PAGE in self.programs:
-                current_context().enqueue("receipt", [member.id, path + NEXT_PAGE], queue=RECEIPTS)
+                # A deleted child is created again under its id, and starts with its first page.
+                created_at = current_context().job.created_at
+                current_context().enqueue("receipt", [member.id, path + NEXT_PAGE, created_at], queue=RECEIPTS)
                 self.calls[path, NEXT_PAGE] += 1
                 if self.calls[path, NEXT_PAGE] == 1:
                     await self.end_lease(current_context())

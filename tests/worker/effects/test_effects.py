@@ -162,7 +162,7 @@ async def test_no_stored_step_runs_again_and_every_job_ends(redis_url, redis_cli
     assert application.ledger.problems() == []
     assert [(job.id, job.error) for job in dead if job.reason != "step_failed"] == []
     pages = {(member.id, member.path) for member, _, _ in application.ledger.entries if member.path.endswith(NEXT_PAGE)}
-    assert set() < pages <= set(receipts)
+    assert set() < pages <= {receipt[:2] for receipt in receipts}
     assert len(receipts) == len(set(receipts))
     assert len(application.ledger.entries) > 10 * families
     for queue in QUEUES:

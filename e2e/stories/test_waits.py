@@ -124,7 +124,7 @@ def test_a_signal_of_the_wrong_type_is_corrected(visit, site):
 
 
 @pytest.mark.slow
-def test_a_signal_that_would_kill_many_jobs_is_refused_and_the_right_one_needs_no_quotes(visit, site):
+def test_a_signal_to_many_jobs_offers_only_the_values_that_their_task_takes(visit, site):
     product, client = site
     jobs = client.enqueue_many([workflows.offer.job(number) for number in range(20)])
     eventually_sync(lambda: all(client.job(job).waits_for == "signal" for job in jobs), within_s=60)
@@ -136,12 +136,9 @@ def test_a_signal_that_would_kill_many_jobs_is_refused_and_the_right_one_needs_n
     expect(page.locator("#waits")).to_contain_text("customer 19")
     page.get_by_label("Select all on this page").click()
     page.get_by_role("button", name="Send signal…").click()
-    value.fill('"Yes"')
-    with console.watch.expecting(422):
-        console.dialog.get_by_role("button", name="Send signal").click()
-        expect(console.dialog.locator(".wrong")).to_have_text("The task expects Answer: Literal['yes', 'no'].")
+    expect(value.locator("option:not([value=''])")).to_have_text(["no", "yes"])
     console.watch.check()
-    value.fill("yes")
+    value.select_option(label="yes")
     console.dialog.get_by_role("button", name="Send signal").click()
 
     console.expect_message("Signalled 20 jobs.")

@@ -81,6 +81,11 @@ def read_context(context: str | None) -> dict[str, Any]:
     return values if isinstance(values, dict) else {}
 
 
+def has_setters() -> bool:
+    """Returns whether this process has called `carry`."""
+    return bool(_setters)
+
+
 def set_values(values: Mapping[str, object]) -> None:
     """Sets the values whose names this process carries."""
     for name, value in values.items():

@@ -48,5 +48,7 @@ def _outcome(child: JobRecord) -> bytes:
     if state == JobState.DEAD.encode():
         kind, message = (child.fields.get(name, b"").decode(errors="replace") for name in ("error_kind", "error"))
         return state + b" " + msgspec.json.encode(StepError(kind, message))
+    if state == JobState.CANCELLED.encode() and child.fields.get("reason") == b"expired":
+        return state + b" " + msgspec.json.encode(StepError("expired", "the child job has expired"))
     result = child.result if state == JobState.COMPLETED.encode() else None
     return state + b" " + (result or b"")

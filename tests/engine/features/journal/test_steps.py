@@ -77,6 +77,23 @@ async def test_a_parent_gets_the_outcomes_of_children_that_were_copied_after_it(
     assert (children[0].result, children[1].error) == (b"1", StepError("Broken", "why"))
 
 
+async def test_a_restored_parent_learns_that_its_child_has_expired(journal_dsn, store, live_queue):
+    with LiveQueue(live_queue.url, "there") as there:
+        parent = start(live_queue)
+        [child] = start_children(live_queue, parent, [there.name])
+        live_queue.run(forward_follow_ups(live_queue.name, limit=9))
+        await copy_all(store, journal_dsn)
+        there.raw.hset(there.record_key(child), "expires_at", 1)
+        assert not there.claim(1)
+        await copy_all(store, journal_dsn, there.name)
+    live_queue.raw.flushdb()
+
+    await reconcile(store, journal_dsn)
+
+    [outcome] = steps_of(live_queue, parent.id)["map"].children
+    assert (outcome.state, outcome.error) == ("cancelled", StepError("expired", "the child job has expired"))
+
+
 async def test_a_worker_that_runs_a_job_from_an_old_backup_is_fenced_before_it_repeats_steps(
     journal_dsn: str, store: Store, live_queue: LiveQueue
 ) -> None:

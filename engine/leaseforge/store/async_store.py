@@ -136,7 +136,7 @@ class Store(BaseStore):
     async def listen(self, name: str, receive: Callable[[str], None]) -> None:
         """Passes on the messages of a shared channel until it is cancelled. Messages may be lost.
 
-        Uses a separate connection, which it opens again after an error of Redis.
+        Uses a separate connection, which it opens again after an error of Redis or 30 seconds without a message.
         """
         self._open()
         subscription, call = Subscription(self.timeout_s, name, receive), layout_call()

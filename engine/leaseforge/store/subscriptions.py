@@ -20,7 +20,10 @@ from leaseforge.store.connections import Client, with_sentinels
 from leaseforge.store.retry import CLIENT_ERRORS, is_retryable
 
 SILENCE_S = 30.0
-"""A connection without a message for this long is closed, because it may be dead or lead to a former primary."""
+"""A connection without a message for this long is closed, because it may be dead or lead to a former primary.
+
+A ping cannot replace this: a former primary answers it.
+"""
 RECONNECT_S = 1.0
 REFUSED_S = 60.0
 """Time until the next try if the Redis user may not subscribe."""
@@ -139,7 +142,7 @@ class Subscription(_Subscription[asyncio.Event]):
             try:
                 async with asyncio.timeout(self._timeout_s):
                     await pubsub.subscribe(waiter_channel(self._id))
-                while message := await pubsub.get_message(timeout=SILENCE_S):
+                while message := await self._next_message(pubsub):
                     self._dispatch(message)
                     if self._receive is not None and message["type"] == "message":
                         self._receive(message["data"].decode(errors="replace"))
@@ -149,6 +152,11 @@ class Subscription(_Subscription[asyncio.Event]):
                     await part.aclose()
         except CLIENT_ERRORS as error:
             self._back_off(error)
+
+    async def _next_message(self, pubsub: Any) -> Any:
+        # Before redis-py reports a closed connection, it opens another one and waits for its reply without a limit.
+        async with asyncio.timeout(SILENCE_S + self._timeout_s):
+            return await pubsub.get_message(timeout=SILENCE_S)
 
 
 class SyncSubscription(_Subscription[threading.Event]):

@@ -10,11 +10,11 @@ from leaseforge import AsyncClient, Client
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.model.errors import ReplicasUnavailable, StoreReadOnly, StoreUnavailable
 from leaseforge.model.validation import new_job
-from leaseforge.store import base_store
+from leaseforge.store import base_store, subscriptions
 from leaseforge.store.async_store import connect
 from tests.cluster.redis_cluster import running_node
 from tests.engine.store.any_store import open_store
-from tests.support.proxy import Proxy
+from tests.support.proxy import Proxy, never
 from tests.support.servers import chosen_binary
 from tests.support.waiting import eventually, free_port
 
@@ -119,6 +119,28 @@ async def test_a_subscription_follows(kind, site):
             await eventually(site.new.client.pubsub_channels, within_s=20)
             direct.cancel(job.id)
             assert (await waiting).state == "cancelled"
+
+
+@pytest.mark.parametrize("fault", ["none", "dead connection", "next connection hangs"])
+async def test_a_listener_follows_without_a_refused_write(site, monkeypatch, fault):
+    monkeypatch.setattr(subscriptions, "SILENCE_S", 0.3)
+    monkeypatch.setattr(subscriptions, "RECONNECT_S", 0.01)
+    async with connect(site.url, timeout_s=0.5) as store:
+        listening = asyncio.create_task(store.listen("test", lambda message: None))
+        await eventually(site.old.client.pubsub_channels)
+        if fault == "dead connection":
+            site.proxy.drop_open_connections()
+        elif fault == "next connection hangs":
+            site.proxy.holds = lambda request: True
+            site.proxy.cut()
+            await eventually(lambda: site.proxy.held)
+            site.proxy.holds = never
+
+        move(site)
+
+        await eventually(site.new.client.pubsub_channels)
+        listening.cancel()
+        await asyncio.wait([listening])
 
 
 async def test_a_redis_that_stays_read_only_gets_few_connections(kind, site, monkeypatch):

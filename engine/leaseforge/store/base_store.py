@@ -33,6 +33,7 @@ class BaseStore:
     Retries are safe, because repeating a script changes nothing. With `retry_s` 0 nothing is retried.
 
     A former primary may keep its connections open. So a store replaces all of them when Redis refuses a write.
+    Before redis-py 8.2, a busy connection stays until a later refusal finds it idle.
     """
 
     def __init__(self, address: RedisUrl, retry_s: float, timeout_s: float, connections: int) -> None:

@@ -207,7 +207,7 @@ def _is_operation_id(text: str) -> bool:
 
 def _request_problems(order: BulkRequest) -> Iterator[FieldProblem]:
     if not order.query.terms:
-        yield FieldProblem("q", "must say which jobs to change, for example queue:mail state:failed")
+        yield FieldProblem("q", "must say which jobs to change, for example queue:mail state:dead")
     elif not order.states:
         possible = " or ".join(f"state:{state}" for state in ACTION_STATES[order.action])
         yield FieldProblem("q", f"matches no job to {order.action}: use {possible}")

@@ -1,7 +1,7 @@
 -- read_blocked_lines: the ordered keys of a queue whose first job has held others back for long, the longest first
 --
--- It looks at 200 keys, which is more than can be paused. A key that is paused or waits for its rate does not count. Nor
--- does a first job that only waits for a worker: that is a backlog.
+-- It looks at 200 keys, which is more than can be paused. A paused key does not count. Nor does a first job that has
+-- not run yet and only waits for a worker or for its key's rate: that is a backlog.
 --
 -- keys guard
 -- ARGV[1] blocked_by int time in ms since which a line has not advanced

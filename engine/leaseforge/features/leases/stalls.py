@@ -146,7 +146,11 @@ def _find_blocked_lines(queues: Sequence[QueueInfo], stuck_ids: set[str], now: d
     )
     found = []
     for queue, reply in zip(after_s, replies, strict=True):
-        rows = [(job, held, since) for job, held, since, is_new in reply if not is_new or job in stuck_ids]
+        rows = [
+            (job, held, since)
+            for job, held, since, is_first_attempt in reply
+            if not is_first_attempt or job in stuck_ids
+        ]
         if rows:
             job_id, _, since = rows[0]
             if job := (yield from job_call(queue, job_id, content=False)):
@@ -158,7 +162,7 @@ def blocked_lines_call(queue: str, blocked_by: datetime) -> Call[list[tuple[str,
     """Reads the lines that have not advanced since `blocked_by`. The script's header names the values."""
 
     def read(raw: Sequence[Any]) -> list[tuple[str, int, datetime, bool]]:
-        return [(job.decode(), held, datetime_or_epoch(ms), bool(is_new)) for job, held, ms, is_new in raw]
+        return [(job.decode(), held, datetime_or_epoch(ms), bool(is_first)) for job, held, ms, is_first in raw]
 
     return script_call("read_blocked_lines", queue, (("blocked_by", round(blocked_by.timestamp() * 1000)),), read)
 

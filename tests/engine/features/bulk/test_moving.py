@@ -98,6 +98,16 @@ def test_journal_keeps_the_job_until_it_has_arrived(live_queue: LiveQueue, runne
     assert live_queue.run(read_changes("line", "")).ids == live_queue.run(read_changes("other", "")).ids == (job_id,)
 
 
+def test_journal_keeps_a_dead_job_while_it_is_in_the_outbox(live_queue: LiveQueue, runner: Runner) -> None:
+    live_queue.kill(job_id := live_queue.add())
+    live_queue.run(enable_journal(max_entries=100_000, when_full="refuse"))
+
+    runner.act(runner.start(runner.collect(runner.create("move", state="dead"))))
+
+    assert live_queue.raw.hexists(live_queue.key("outbox"), job_id)
+    assert live_queue.run(read_changes("line", "")).ids == ()
+
+
 def test_batch_waits_for_a_moved_member(live_queue: LiveQueue, other: LiveQueue, runner: Runner) -> None:
     then = new_job("report", b"{}", queue="line")
     live_queue.run(create_batch([new_job("work", b"{}", queue="line")], then))

@@ -11,6 +11,13 @@ local function changed(id)
   changes[#changes + 1] = id
 end
 
+-- Undoes `changed`, if its last call named this job.
+local function forget_change(id)
+  if changes[#changes] == id then
+    changes[#changes] = nil
+  end
+end
+
 -- Returns whether the journal is on, what happens when the stream is full (refuse or accept), and its maximum length.
 local function journal_setting()
   local setting = read_meta().journal

@@ -245,7 +245,7 @@ class AsyncClient:
     # Changing jobs
 
     async def cancel(self, job: JobOrId, /, *, interrupt: bool = True, action_id: str | None = None) -> bool:
-        """Cancels a job. A running job is stopped at its next lease renewal. Returns False if it has already ended.
+        """Cancels a job. The worker of a running job stops it. Returns False if it has already ended.
 
         With `interrupt=False`, a running attempt goes on, and the job is cancelled in place of a retry or a wait.
         """

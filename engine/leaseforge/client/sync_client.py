@@ -200,7 +200,7 @@ class Client:
     # Changing jobs
 
     def cancel(self, job: JobOrId, /, *, interrupt: bool = True, action_id: str | None = None) -> bool:
-        """Cancels a job. A running job is stopped at its next lease renewal. Returns False if it has already ended.
+        """Cancels a job. The worker of a running job stops it. Returns False if it has already ended.
 
         With `interrupt=False`, a running attempt goes on, and the job is cancelled in place of a retry or a wait.
         """

@@ -201,7 +201,7 @@ def cancel_job(
 ) -> Plan[ResultCode]:
     """Cancels a job that has not ended: ok or already_done. Empty `allowed_states` means all states.
 
-    The worker of a running job learns of it at the next lease renewal and stops the handler. Without `interrupt`, the
+    The worker of a running job learns of it at once and stops the handler. Without `interrupt`, the
     attempt goes on, and the job is cancelled in place of a retry or a wait.
     Raises JobNotFound, InvalidTransition.
     """

@@ -2,6 +2,7 @@
 --
 -- Moves up to `limit` due jobs, earliest first. Each goes behind the jobs that are already ready at its priority.
 -- Keys take turns, and a job that was held for its key keeps its place: see lib/fairness.lua.
+-- A held job that is not the first of its line stays held.
 --
 -- keys guard, meta, counts, ready, running, scheduled, retrying, dead, groups, wake
 -- ARGV[1] limit int maximum number of jobs, 1 to 200
@@ -44,6 +45,8 @@ local function promote_due(K, only, limit)
       corrupt[#corrupt + 1] = { id, fault }
     elseif values[1] ~= state then
       count('dropped')
+    elseif settings.ordered and values[6] == 'key' and state == 'scheduled' and extend_hold(K, id) then
+      leaving[state] = leaving[state] - 1
     else
       local record = record_key(id)
       local _, priority, rev, job_type, traceparent, waits, key = unpack(values)

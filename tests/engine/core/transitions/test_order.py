@@ -15,6 +15,7 @@ from tests.support.live_queue import LiveQueue
 
 ORDERED = {"key": "acme", "ordered": True}
 LINE = "slots:acme\norder"
+BLOCKED = "slots:\nblocked"
 
 
 @pytest.fixture
@@ -118,3 +119,42 @@ def test_damaged_line_stops_no_job(live_queue):
         ids = live_queue.add_many(3, **ORDERED)
 
         assert run_all(live_queue) == ids
+
+
+def test_first_job_that_expires_before_it_is_due_frees_its_line(live_queue):
+    delayed, second = live_queue.add(**ORDERED, delay_ms=60_000), live_queue.add(**ORDERED)
+    assert run_all(live_queue) == []
+
+    live_queue.raw.hset(live_queue.record_key(delayed), "expires_at", 1)
+    live_queue.sweep()
+
+    assert run_all(live_queue) == [second]
+
+
+def test_first_job_whose_record_was_destroyed_frees_its_line_when_its_lease_ends(live_queue):
+    first, *others = live_queue.add_many(3, **ORDERED)
+    live_queue.claim(3)
+    live_queue.raw.delete(live_queue.record_key(first))
+    live_queue.sweep()
+    assert run_all(live_queue) == []
+
+    live_queue.expire(first)
+    live_queue.sweep()
+
+    assert run_all(live_queue) == others
+
+
+def test_hourly_check_of_held_jobs_keeps_the_time_since_which_their_line_is_blocked(live_queue):
+    first, second, expired = live_queue.add(**ORDERED, delay_ms=60_000), *live_queue.add_many(2, **ORDERED)
+    plain = live_queue.add(delay_ms=60_000)
+    assert run_all(live_queue) == []
+    live_queue.raw.zadd(live_queue.key(BLOCKED), {"acme": 1}, xx=True)
+    live_queue.raw.hset(live_queue.record_key(expired), "expires_at", 1)
+
+    live_queue.make_due(second, expired, plain)
+
+    assert run_all(live_queue) == [plain]
+    assert live_queue.raw.zscore(live_queue.key(BLOCKED), "acme") == 1
+    assert live_queue.job(expired).reason == "expired"
+    live_queue.make_due(first)
+    assert run_all(live_queue) == [first, second]

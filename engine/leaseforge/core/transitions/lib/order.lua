@@ -45,9 +45,11 @@ end
 local function first_in_line(key)
   for _ = 1, 100 do
     local id = peek_line(key)
-    if not id or is_live(id) then
+    -- A job whose record was destroyed may run until its lease ends, and cannot free its slot.
+    if not id or is_live(id) or redis.call('ZSCORE', PREFIX .. 'running', id) then
       return id
     end
+    ignore_damage(redis.pcall('SREM', PREFIX .. 'slots:' .. key, id))
     leave_line(id, key)
   end
   return false
@@ -76,7 +78,7 @@ end
 local function advance_line(key)
   local first = first_in_line(key)
   if first then
-    local _, seq, priority = unpack(read_record(first, 'seq', 'priority'))
+    local _, seq, priority = unpack(read_record(first, 'seq', 'priority') or {})
     ignore_damage(redis.pcall('ZADD', PREFIX .. 'held:' .. key, 'XX', ready_score(priority), ready_member(seq, first)))
     ignore_damage(redis.pcall('ZADD', blocked_lines_key(), 'NX', NOW_TEXT, key))
   end

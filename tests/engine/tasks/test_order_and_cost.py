@@ -7,6 +7,7 @@ from fractions import Fraction
 import pytest
 
 from leaseforge import BadInput, Client, Schedule, TaskError, named_job, task
+from leaseforge.testing import run_task
 
 
 @task(key=lambda account: account, ordered=True, cost=lambda text: len(text) / 4)
@@ -28,6 +29,10 @@ def test_job_has_the_options_of_its_task_unless_it_brings_others(redis_url, opti
         job = client.job(client.enqueue(post.using(**options).job("acme", "nine char")))
 
     assert (job.ordered, job.key_limit, job.cost) == stored
+
+
+def test_run_task_takes_an_ordered_task_with_a_payload():
+    assert run_task(post, {"account": "acme"}).state == "completed"
 
 
 def test_idempotency_key_ignores_both_options(redis_url):

@@ -25,6 +25,7 @@ from leaseforge import (
 )
 from leaseforge.core.transitions import children as checks
 from leaseforge.core.transitions.steps import skip_step
+from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from tests.worker.test_steps import waiting
 from tests.worker.workers import a_worker, all_ended, ended, until
 
@@ -163,6 +164,28 @@ async def test_stored_step_gives_the_next_step_all_attempts(store, redis_url, cl
         await client.result(await client.enqueue(order.job()), timeout=30)
 
     assert calls == {"charge": 2, "ship": 2}
+
+
+@pytest.mark.parametrize(("error", "outcome"), [(StoreUnavailable, "snoozed"), (ScriptFault, "failed")])
+async def test_outage_during_the_retry_of_children_uses_no_attempt(
+    store, redis_url, client, monkeypatch, error, outcome
+):
+    def fail_once(*_args, **_options):
+        monkeypatch.undo()
+        raise error("no reply")
+
+    payouts = Payouts("children")
+    async with a_worker(redis_url, payouts.pay, payouts.pay_all, queues="default,children", retry_delay_s=0.01):
+        job = await client.enqueue(payouts.pay_all.job(["bob"]))
+        await ended(store, job.id)
+        payouts.broken.clear()
+        monkeypatch.setattr(checks, "retry_children_call", fail_once)
+        await client.retry(job)
+
+        assert await client.result(job, timeout=30) == ["bob"]
+    attempt = (await client.job(job)).history[-1]
+    assert (attempt.outcome, attempt.error.message) == (outcome, "the children cannot be retried: no reply")
+    assert payouts.effects == payouts.once("bob")
 
 
 async def test_parent_goes_on_if_its_child_is_cancelled_in_a_queue_without_workers(

@@ -157,7 +157,7 @@ class StepAttempt:
     def request(self, request: StepRequest) -> StepPlan[StepReply]:
         """Sends a request. Ends the attempt if the call fails, or if another worker has the job."""
         reply: StepReply = yield request
-        if reply.fault:
+        if reply.fault and reply.code is not ResultCode.CONFLICT:
             raise self.exit(StoreError(reply.fault))
         if reply.code is ResultCode.FENCED:
             raise self.stop()

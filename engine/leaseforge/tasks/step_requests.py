@@ -44,6 +44,7 @@ class StepReply(msgspec.Struct, frozen=True):
     """`fault` says why the call itself failed. `missing_children` are the ids of the children that no longer exist.
 
     `code` is ok, refused (no room left), fenced (the attempt must stop) or conflict (the task must start again).
+    A `fault` fails the attempt, except with conflict.
     """
 
     code: ResultCode = ResultCode.OK

@@ -175,6 +175,36 @@ def test_continue_beside_another_exception_is_ignored(other, state, in_steps):
     assert (result.state, result.next_payload) == (state, b'{"page":2}' if state == "scheduled" else None)
 
 
+@pytest.mark.parametrize(
+    ("problem", "kind"), [(None, None), ("branch", "OSError"), ("cleanup", "OSError"), ("no await", "bad_step")]
+)
+def test_continue_from_a_step_does_not_hide_another_problem(run, problem, kind):
+    async def next_page():
+        raise Continue(payload={"page": 2})
+
+    async def write(place):
+        if place == problem:
+            raise OSError
+
+    @task(max_attempts=1)
+    async def crawl(page: int):
+        if page == 2:
+            return
+        if problem == "no await":
+            AsyncSteps().approval("check", "Go on?")
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(AsyncSteps().run("next", next_page))
+                group.create_task(write("branch"))
+        finally:
+            await write("cleanup")
+
+    job = run(crawl.job(1))
+
+    assert (job.error and job.error.kind, job.payload) == (kind, b'{"page":1}' if problem else b'{"page":2}')
+    assert not job.history[0].step
+
+
 def test_page_whose_step_was_left_out_is_not_finished():
     @task(timeout=0.01)
     async def crawl(page: int):

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import StoreError
 from leaseforge.model.jobs import ResultCode
+from leaseforge.model.retry_policy import Continue
 from leaseforge.model.steps import (
     MAX_STEPS,
     Step,
@@ -28,6 +29,7 @@ from leaseforge.model.steps import (
 )
 from leaseforge.tasks import step_values as values
 from leaseforge.tasks.django_connections import StepTransactions
+from leaseforge.tasks.errors import deciding_errors
 from leaseforge.tasks.parallel_steps import ParallelSteps, is_branch_cancelled
 from leaseforge.tasks.replay_log import ReplayLog
 from leaseforge.tasks.step_requests import (
@@ -194,7 +196,7 @@ class StepAttempt:
         """Call it when the task reports its work as done. A wait without `await` then becomes the attempt's end."""
         self._close_unawaited()
         wait = next((call for call in self.unawaited if call.method != "run"), None)
-        if wait is not None and self.end is None and not (self.is_stopped or self.is_postponed):
+        if wait is not None and (self.end is None or self.has_continued) and not (self.is_stopped or self.is_postponed):
             self.end = values.not_awaited(wait.step, wait.method)
 
     def _close_unawaited(self) -> None:
@@ -217,8 +219,15 @@ class StepAttempt:
             self.is_exit_caught |= not isinstance(sys.exception(), StepExit)  # `finally` does not catch it
             raise StepExit
 
+    def note_task_error(self, error: object) -> None:
+        """An error of the task replaces the `Continue` of a step, because that part of the job is not finished."""
+        if self.has_continued and isinstance(error, BaseException):
+            errors = (leaf for leaf in deciding_errors(error) if isinstance(leaf, Exception))
+            self.end = next((leaf for leaf in errors if not isinstance(leaf, Continue)), self.end)
+
     def error_for_hooks(self, error: BaseException) -> BaseException:
         """Returns what the `error` hook of middleware gets when the task raised `error`."""
+        self.note_task_error(error)
         if self.error is not None:
             return self.error
         return asyncio.CancelledError() if self.end is not None or isinstance(error, StepExit) else error
@@ -227,6 +236,11 @@ class StepAttempt:
     def is_cancelled(self) -> bool:
         """True if the worker stops the attempt."""
         return self._run.cancelled
+
+    @property
+    def has_continued(self) -> bool:
+        """True if the attempt ends because the function of a step has raised `Continue`."""
+        return isinstance(self.end, Continue)
 
     @property
     def is_parallel(self) -> bool:

@@ -48,7 +48,7 @@ class DeadJobReporter:
         variables: Context | None = None,
         claim: Claim | None = None,
     ) -> None:
-        """Queues a report if Sentry or a log handler of the program would get it."""
+        """Queues a report if Sentry or a log handler of the program would get it. For `claim`, see `submit`."""
         # The second logger has the event `job_dead` if the program passes structlog's lines to Python's logging.
         sentry.ignore_loggers(DEAD_JOBS_LOGGER, "leaseforge_worker.claiming.recorder")
         if sentry.is_active() or _is_logged():

@@ -93,7 +93,7 @@ class ProgressBuffer:
 class FollowUps:
     """Collects the follow-up jobs of one attempt. Any thread may add one.
 
-    They are stored when the attempt completes: at most 200 jobs with 4 MiB of payloads.
+    They are stored when the attempt completes or continues: at most 200 jobs with 4 MiB of payloads.
     """
 
     __slots__ = ("_jobs", "_lock", "_size", "_taken")

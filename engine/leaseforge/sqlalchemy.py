@@ -26,7 +26,8 @@ _await = getattr(util, "await_", None) or util.await_only  # renamed in SQLAlche
 
 _pending: WeakKeyDictionary[SessionTransaction, list[NewJob[Any]]] = WeakKeyDictionary()
 _committed: WeakSet[SessionTransaction] = WeakSet()
-_connections: WeakKeyDictionary[SessionTransaction, list[Connection]] = WeakKeyDictionary()
+_connections: WeakKeyDictionary[SessionTransaction, WeakSet[Connection]] = WeakKeyDictionary()
+"""Weak, so that a session that is never closed still returns its connections to the pool."""
 _storing: set[asyncio.Task[object]] = set()
 
 
@@ -63,7 +64,7 @@ def _innermost_transaction(session: Session) -> SessionTransaction:
 
 @event.listens_for(Session, "after_begin")
 def _note_connection(_session: Session, transaction: SessionTransaction, connection: Connection) -> None:
-    _connections.setdefault(transaction, []).append(connection)
+    _connections.setdefault(transaction, WeakSet()).add(connection)
 
 
 @event.listens_for(Session, "after_commit")
@@ -74,7 +75,7 @@ def _mark_committed(session: Session) -> None:
 
 @event.listens_for(Session, "after_transaction_end")
 def _release_jobs(session: Session, transaction: SessionTransaction) -> None:
-    jobs, connections = _pending.pop(transaction, None), _connections.pop(transaction, [])
+    jobs, connections = _pending.pop(transaction, None), _connections.pop(transaction, ())
     if not jobs or transaction not in _committed:
         return
     if transaction.nested:

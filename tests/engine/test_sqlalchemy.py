@@ -1,6 +1,7 @@
 """`enqueue_on_commit` stores the jobs of a SQLAlchemy session if and when its rows are committed."""
 
 import asyncio
+import gc
 import json
 import subprocess
 import sys
@@ -297,3 +298,11 @@ def test_commit_inside_an_outer_transaction_stores_the_job_and_logs_it(session, 
             inner.commit()
 
     assert (enqueued(), "still in a transaction" in caplog.text) == ([1], is_joined)
+
+
+def test_session_that_is_never_closed_still_returns_its_connection(session):
+    Session(session.bind).execute(text("SELECT 1"))
+
+    gc.collect()
+
+    assert session.bind.pool.checkedout() == 0

@@ -325,3 +325,22 @@ def test_new_arguments_that_do_not_fit_are_named(tasks):
 
     assert result.reason == "bad_payload"
     assert "missing a required argument: 'page'" in result.error.message
+
+
+@pytest.mark.parametrize(("name", "args", "value"), [("crawl_tenant", ["acme", 1], 2), ("upload", ["s3"], "disk")])
+def test_new_argument_may_be_for_a_decorator_or_be_named_backend(tasks, redis_url, name, args, value):
+    result = getattr(tasks, name).enqueue(*args)
+
+    run_jobs(redis_url)
+
+    result.refresh()
+    assert result.return_value == value
+
+
+@pytest.mark.parametrize("continues", [False, True])
+def test_wait_without_await_sends_the_status_failed(tasks, backend, redis_url, statuses, continues):
+    result = tasks.forget_await.enqueue(continues)
+
+    run_jobs(redis_url)
+
+    assert (backend.client.job(result.id).reason, statuses) == ("bad_step", ["READY", "RUNNING", "FAILED"])

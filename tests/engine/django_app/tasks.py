@@ -1,7 +1,8 @@
 """Django tasks for test_django.py. Django needs its settings before a task is defined."""
 
 import builtins
-from typing import TYPE_CHECKING
+from functools import wraps
+from typing import TYPE_CHECKING, Any
 
 import django
 from django.core.exceptions import PermissionDenied
@@ -68,6 +69,32 @@ def crawl(page: int, then: dict | None = None, continues: bool = False) -> int:
     if then:
         raise (Continue if continues else Retry)(payload=then)
     return page
+
+
+def in_tenant(function: Any) -> Any:
+    return wraps(function)(lambda tenant, *args: function(*args))
+
+
+@task()
+@in_tenant
+def crawl_tenant(page: int) -> int:
+    if page == 1:
+        raise Retry(payload={"args": ["acme", 2]})
+    return page
+
+
+@task()
+def upload(backend: str) -> str:
+    if backend == "s3":
+        raise Retry(payload={"backend": "disk"})
+    return backend
+
+
+@task()
+async def forget_await(continues: bool) -> None:
+    _ = AsyncSteps().sleep("pause", 3600)
+    if continues:
+        raise Continue
 
 
 @task_options(unique=lambda page: page, debounce=60, expires=3600)

@@ -31,6 +31,8 @@ PLAIN_TYPES = frozenset({str, int, bool, type(None)})
 _META_TYPES: dict[str, Any] = {
     "types": list[list[Any]],
     "args": int,
+    # `args` of a task without `bind`, a base class or a decorator. With `args`, a worker of 1.0.0 fails some retries.
+    "by_position": int,
     "kwargs": dict[str, Any],  # a receiver has added them, and the task does not take them
     # Options of the call
     **dict.fromkeys(("parent_id", "root_id", "group_id", "expires", "key"), str),
@@ -227,7 +229,7 @@ class Parameters:
         """Returns the args, the kwargs and the field `$leaseforge` of a job."""
         arguments = decode_result(payload) or {}
         meta = take_meta(arguments)
-        args, kwargs = self.split(arguments, meta.get("args"))
+        args, kwargs = self.split(arguments, meta.get("args", meta.get("by_position")))
         if "kwargs" in meta:
             take_meta(added := deepcopy(meta["kwargs"]))
             kwargs = added | kwargs

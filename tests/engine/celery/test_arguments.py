@@ -22,7 +22,11 @@ def test_beat_entry_keeps_its_keywords(app, invoice):
 
     job, _ = app.load_schedules()["nightly"]
 
-    assert job.payload == b'{"order":7,"$leaseforge":{"args":0}}'
+    assert job.payload == b'{"order":7,"$leaseforge":{"by_position":0}}'
+
+
+def test_unbound_task_stores_its_positions_in_a_field_that_old_workers_ignore(client, invoice):
+    assert client.job(invoice.delay(order=7).id).payload == b'{"order":7,"$leaseforge":{"by_position":0}}'
 
 
 @pytest.mark.parametrize("has_positions", [False, True])

@@ -357,6 +357,42 @@ def test_continue_is_no_exception_to_propagate(app):
     assert crawl.apply([1], throw=True).get() == 3
 
 
+def test_continue_replaces_the_arguments_of_apply_after_a_retry_in_another_queue(app):
+    pages = []
+
+    @app.task(bind=True)
+    def crawl(self, page):
+        pages.append(page)
+        if len(pages) == 1:
+            raise self.retry(queue="slow", countdown=0)
+        if len(pages) == 2:
+            raise leaseforge.Continue(payload={"page": 2})
+
+    crawl.apply([1])
+
+    assert pages == [1, 1, 2]
+
+
+def test_task_can_retry_if_its_base_class_takes_the_keyword_of_a_receiver(app, client):
+    tenants = []
+
+    class InTenant(app.Task):
+        def __call__(self, *args, tenant, **kwargs):
+            tenants.append(tenant)
+            return self.run(*args, **kwargs)
+
+    @app.task(bind=True, base=InTenant)
+    def bill(self, order):
+        if not self.request.retries:
+            raise self.retry(countdown=0)
+
+    signals.before_task_publish.connect(lambda body, **_: body[1].update(tenant="acme"))
+    result = bill.delay(7)
+    run_jobs(app)
+
+    assert (result.state, tenants) == ("SUCCESS", ["acme", "acme"])
+
+
 def test_retries_go_on_counting_after_one_with_other_arguments_and_a_step(app, client):
     seen = []
 
@@ -395,7 +431,14 @@ def test_retry_keeps_or_replaces_the_cost(app, client, of_task, of_call, of_retr
 
 @pytest.mark.parametrize(
     "attribute",
-    [{"cost": 3000}, {"cost": "high"}, {"cost": lambda self: 5}, {"ordered": True}, {"ordered": True, "key": "acme"}],
+    [
+        {"cost": 3000},
+        {"cost": "high"},
+        {"cost": lambda self: 5},
+        {"ordered": True},
+        {"ordered": True, "key": "acme"},
+        {"task_options": {"ordered": True}, "key": "acme"},
+    ],
 )
 def test_own_attributes_with_the_names_of_options_stay_attributes(app, client, attribute, caplog):
     @app.task(bind=True, **attribute)

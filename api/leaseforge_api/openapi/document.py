@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from leaseforge.model.query import STATE_NAMES
 from leaseforge_api.compat import hide_old_fields
 from leaseforge_api.errors import MEDIA_TYPE, Problem
 from leaseforge_api.openapi.names import PUBLISHED_NAMES
@@ -38,7 +39,7 @@ _REASON = {
     "name": "reason",
     "in": "query",
     "required": False,
-    "description": "The reason, for the audit trail.",
+    "description": "The reason, for the audit log.",
     "schema": {"type": "string", "maxLength": MAX_REASON},
 }
 # Responses that are not JSON documents: content type and example.
@@ -83,12 +84,29 @@ def _operation(path: str, method: str, operation: dict[str, Any]) -> dict[str, A
     responses |= {code: {"$ref": f"#/components/responses/Problem{code}"} for code in _codes(path, method, operation)}
     responses["default"] = {"$ref": "#/components/responses/ProblemOther"}
     changed = operation | {"responses": responses}
+    if "parameters" in operation:
+        changed["parameters"] = _with_job_state(operation["parameters"])
     if method == "delete":
-        changed["parameters"] = [*operation.get("parameters", []), _REASON]
+        changed["parameters"] = [*changed.get("parameters", []), _REASON]
     if (body := operation.get("requestBody")) is not None:
         content = {kind: media | {"schema": _without_null(media["schema"])} for kind, media in body["content"].items()}
         changed["requestBody"] = body | {"content": content, "required": content == body["content"]}
     return changed
+
+
+def _with_job_state(value: Any) -> Any:
+    """Publishes `StateName` as `JobState`. Generated clients depend on this type, and need no aliases of states."""
+    if isinstance(value, list):
+        return [_with_job_state(inner) for inner in value]
+    if not isinstance(value, dict):
+        return value
+    if not set(STATE_NAMES) <= set(value.get("enum", ())):
+        return {key: _with_job_state(inner) for key, inner in value.items()}
+    reference = {"$ref": f"{_REF}JobState"}
+    if "description" not in value:  # the items of a list
+        return reference
+    schema = {"oneOf": [reference, {"type": "null"}]} if None in value["enum"] else {"allOf": [reference]}
+    return {**schema, "description": value["description"]}
 
 
 def _take_examples(schemas: dict[str, Any]) -> dict[str, Any]:

@@ -31,7 +31,7 @@ _GROUPS: Final[Mapping[str, str]] = {
     "events": "Changes as a stream of server-sent events, so that programs need not poll.",
     "system": "Version, totals and health of the installation.",
     "alerts": "Rules that send incidents to Slack, email, PagerDuty or a webhook.",
-    "audit": "The audit trail: who changed what, when, and with which result.",
+    "audit": "The audit log: who changed what, when, and with which result.",
     "auth": "Login with a password or single sign-on, and your own account.",
     "sessions": "Your own browser sessions, and logout everywhere.",
     "tokens": "API tokens: long-lived credentials for programs.",

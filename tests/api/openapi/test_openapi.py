@@ -190,3 +190,10 @@ async def test_status_and_wait_of_a_job_list_their_values(document: dict[str, An
 
     assert set(fields["status"]["enum"]) == {*JobState, "gone"}
     assert "approval" in fields["waits_for"]["anyOf"][0]["enum"]
+
+
+async def test_state_filters_keep_their_type_in_generated_clients(document: dict[str, Any]) -> None:
+    for path in ("jobs", "jobs/history", "dlq", "delayed", "queues/{name}/jobs", "queues/{name}/composition"):
+        [state] = (each for each in document["paths"][f"/api/{path}"]["get"]["parameters"] if each["name"] == "state")
+
+        assert "#/components/schemas/JobState" in str(state["schema"]), path

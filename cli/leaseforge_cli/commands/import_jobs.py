@@ -73,7 +73,8 @@ def _check_lines(lines: Iterable[str], checked: IO[bytes], *, skip_masked: bool)
             if job and job.payload_masked:
                 advice = "; --skip-masked leaves out masked payloads"
         else:
-            checked.write(b"%d %d %b\n" % (number, job.order or 0, msgspec.json.encode(job)))
+            order = (job.order or limits.MAX_ORDER) if job.ordered else 0
+            checked.write(b"%d %d %b\n" % (number, order, msgspec.json.encode(job)))
             total += 1
     for message, count in warnings.items():
         if count > MAX_PROBLEMS:

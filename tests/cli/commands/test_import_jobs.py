@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from typing import get_args
 from uuid import uuid4
 
+import msgspec
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
@@ -18,6 +19,7 @@ from leaseforge.model.query import parse_query
 from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
+from leaseforge_cli.commands.import_file import read_job
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_console.jobs.export_file import Format, write_file
 from leaseforge_control.jobs.exported_job import imported_id
@@ -89,7 +91,7 @@ async def test_ordered_jobs_arrive_in_order_with_their_costs(run, api, api_store
     jobs = [new_job("a", queue="cli.order", key="acme", ordered=True, cost=number) for number in range(1, 6)]
     api_store.run(enqueue_jobs(jobs))
     lines = (await export(api.redis_url, "cli.order")).splitlines()
-    content = b"\n".join(sorted(lines, key=lambda line: -json.loads(line)["cost"]))
+    content = b"\n".join(sorted(lines, key=lambda line: -json.loads(line)["order"]))
     monkeypatch.setattr("leaseforge.model.limits.MAX_BULK", 2)
 
     assert run("jobs", "import", "-", stdin=content).out == "imported 5 of 5 jobs\n"
@@ -99,6 +101,26 @@ async def test_ordered_jobs_arrive_in_order_with_their_costs(run, api, api_store
     assert stored[5:] == stored[:5] == sorted(stored[:5])
     assert "5 imported before" in run("jobs", "import", "-", stdin=content).out
     assert "differs in cost" in run("jobs", "import", "-", stdin=content.replace(b'"cost":5', b'"cost":6')).err
+
+
+async def test_an_ordered_job_without_a_number_arrives_last(run, api, api_store):
+    jobs = [new_job("a", queue="cli.last", key="acme", ordered=True, cost=cost) for cost in (2, 3)]
+    api_store.run(enqueue_jobs(jobs))
+    first, second = map(json.loads, (await export(api.redis_url, "cli.last")).splitlines())
+    del first["order"]
+
+    run("jobs", "import", "-", stdin=f"{json.dumps(first)}\n{json.dumps(second)}".encode())
+
+    with LiveQueue(api.redis_url, "cli.last") as queue:
+        assert [job.cost for job in map(queue.job, queue.ready()[2:])] == [second["cost"], first["cost"]]
+
+
+async def test_a_plain_job_is_sent_without_fields_that_older_servers_refuse(api, api_store):
+    api_store.run(enqueue_jobs([new_job("a", queue="cli.plain")]))
+
+    job = read_job((await export(api.redis_url, "cli.plain")).decode(), pytest.fail)
+
+    assert json.loads(msgspec.json.encode(job)).keys().isdisjoint({"ordered", "order", "cost"})
 
 
 def test_the_new_id_is_the_same_in_every_release():

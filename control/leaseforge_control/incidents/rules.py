@@ -12,12 +12,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.diagnosis import diagnose
 from leaseforge_control.incidents.expiry import check_expiry
 from leaseforge_control.incidents.failure_rules import check_crashes, check_errors, describe_unknown_type
-from leaseforge_control.incidents.model import (
-    Action,
-    Incident,
-    Signals,
-    jobs_unit,
-)
+from leaseforge_control.incidents.model import Action, Incident, Signals, jobs_unit
 from leaseforge_control.incidents.reminders import check_older_workers, check_paused_keys
 from leaseforge_control.incidents.stall_rules import check_stalls
 from leaseforge_control.incidents.storage_rules import SEE_SYSTEM, check_failovers, check_storage
@@ -49,7 +44,7 @@ def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]
         *check_older_workers(snapshot, signals.older_workers_since),
     ]
     found += _check_interruptions(snapshot, signals, crashes=[each for each in found if each.kind == "job_crashes"])
-    if signals.servers and all(report.has_too_few_replicas for report in signals.servers):
+    if signals.servers and all(report.has_too_few_replicas or report.role == "slave" for report in signals.servers):
         # Healthy workers cannot send their heartbeats either.
         found = [incident for incident in found if incident.kind not in ("worker_lost", "no_worker")]
     # An unknown or crashing type can have both dead and waiting jobs.

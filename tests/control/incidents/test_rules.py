@@ -203,9 +203,12 @@ def test_one_crash_opens_one_incident(crash, worker_queue, seen_ago_s, expected)
     assert " ".join(incident.kind for incident in find_incidents(snapshot(lost), signals)) == expected
 
 
-def test_workers_are_not_blamed_while_redis_rejects_their_heartbeats() -> None:
+@pytest.mark.parametrize(
+    ("fault", "kind"), [({"has_too_few_replicas": True}, "replicas_missing"), ({"role": "slave"}, "read_only")]
+)
+def test_workers_are_not_blamed_while_redis_rejects_their_heartbeats(fault, kind):
     seen = snapshot(SLOW, worker("mail", state=WorkerState.LOST, id="w"))
 
-    incidents = find_incidents(seen, Signals(servers=[replace(HEALTHY, has_too_few_replicas=True)]))
+    incidents = find_incidents(seen, Signals(servers=[replace(HEALTHY, **fault)]))
 
-    assert [incident.kind for incident in incidents] == ["replicas_missing"]
+    assert [incident.kind for incident in incidents] == [kind]

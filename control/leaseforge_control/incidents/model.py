@@ -136,7 +136,7 @@ class Incident:
     @property
     def job_type(self) -> str:
         """The job type that the incident is about, or ""."""
-        return self.subject if self.queue and not self.kind.startswith(("schedule_", "batch_")) else ""
+        return self.subject if self.queue and not self.kind.startswith(("schedule_", "batch_", "options_")) else ""
 
     @property
     def retry_query(self) -> str:

@@ -84,6 +84,7 @@ def test_worker_that_ignores_options_of_its_queue_warns_at_once(monkeypatch, cur
     found = find_incidents(snapshot, Signals(older_workers_since=snapshot.now))
 
     assert [each.title for each in found] == [f"Workers of version 1.0.0 ignore the {each} in mail" for each in ignored]
+    assert not any(each.job_type for each in found)
 
 
 async def test_older_workers_open_one_warning_after_an_hour_that_survives_a_restart(store):

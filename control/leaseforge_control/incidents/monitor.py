@@ -89,8 +89,7 @@ class IncidentMonitor:
         self._older_since = find_older_since(snapshot, self._older_since)
         signals = replace(self._signals, journal_error=self._journal_error(), older_workers_since=self._older_since)
         if signals.failing_types:
-            failing_types = await self._store.run(recount_failing_types(signals.failing_types, snapshot))
-            signals = replace(signals, failing_types=failing_types)
+            signals = await self._store.run(recount_failing_types(signals, snapshot))
         new_failures = sum(group.size for group in signals.error_groups if group.is_new)
         incidents = rules.find_incidents(snapshot, signals)
         expired = {queue: each.count for queue, each in signals.expired.items()}
@@ -107,10 +106,11 @@ class IncidentMonitor:
                 loss = await self._failovers.find_loss(report.promotion_id) if self._failovers else None
                 incident = describe_failover(report, loss, signals, snapshot.now)
             found.append(incident)
+        restarts = [known[RESTART_LOSS]] if RESTART_LOSS in known else []
         if self._failovers and self._failovers.restart_loss:
-            found.append(describe_restart(self._failovers.restart_loss, signals))
-        elif RESTART_LOSS in known:
-            found.append(known[RESTART_LOSS])
+            restarts.append(describe_restart(self._failovers.restart_loss, signals))
+        if restarts:  # this server may have missed the latest one
+            found.append(max(restarts, key=lambda each: each.since or snapshot.now))
         return found
 
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Iterator
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -13,8 +13,8 @@ from leaseforge.features.journal.lag import JournalLag
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge_control.incidents.failovers import FailoverWatcher
-from leaseforge_control.incidents.model import FailoverLoss, Signals
-from leaseforge_control.incidents.storage_rules import describe_failover
+from leaseforge_control.incidents.model import FailoverLoss, RestartLoss, Signals
+from leaseforge_control.incidents.storage_rules import describe_failover, describe_restart
 from leaseforge_control.incidents.store import sync_incidents
 from leaseforge_control.live.poller import Live
 from tests.cluster.redis_cluster import Node, running_node
@@ -112,3 +112,13 @@ async def test_a_restart_is_an_incident_if_it_loses_jobs(tmp_path, saved, titles
 
     for snapshot in (seen, on_another_server):
         assert [each.title for each in snapshot.incidents if each.kind == "restart_loss"] == titles
+
+
+async def test_a_server_that_saw_only_an_earlier_restart_shows_the_latest(store):
+    now = datetime.now(UTC)
+    watcher = FailoverWatcher(store)
+    watcher.restart_loss = RestartLoss(now - timedelta(days=1), ("mail",), is_empty=False)
+    latest = describe_restart(RestartLoss(now, ("mail",), is_empty=True), Signals())
+    await store.run(sync_incidents([latest], now))
+
+    assert latest in (await Live(store, failovers=watcher).snapshot()).incidents

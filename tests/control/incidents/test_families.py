@@ -51,3 +51,15 @@ async def test_an_error_keeps_its_incident_if_a_retry_of_parents_would_leave_a_j
     kill(queue, "child")
 
     assert set(await find_causes(store)) == {"order", "child"}
+
+
+async def test_the_parent_still_covers_its_child_when_their_dead_jobs_are_counted_again(store, queue):
+    for _ in range(20):
+        fail_family(queue)
+    monitor = IncidentMonitor(store, ttl_s=3600, journal_error=str, failovers=None)
+    await monitor.check(await read_snapshot(store))
+    fail_family(queue)
+
+    incidents = (await monitor.check(await read_snapshot(store))).incidents
+
+    assert [each.subject for each in incidents if each.kind == "type_failing"] == ["order"]

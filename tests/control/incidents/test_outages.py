@@ -262,6 +262,20 @@ async def test_a_warning_turns_critical_when_retries_no_longer_succeed(store, re
     assert (await stored(store)).incident.is_critical is is_critical
 
 
+@pytest.mark.parametrize("is_old_error", [False, True])
+async def test_dead_jobs_are_counted_for_each_snapshot(store, redis_client, is_old_error):
+    await run_jobs(store, 30, **DOWN, max_attempts=1)
+    if is_old_error:
+        age_errors(redis_client)
+    monitor = IncidentMonitor(store, ttl_s=3600, journal_error=str, failovers=None)
+    await monitor.check(await read_snapshot(store))
+    await run_jobs(store, 5, **DOWN, max_attempts=1)
+
+    snapshot = await monitor.check(await read_snapshot(store))
+
+    assert [each.count for each in snapshot.incidents if each.kind == "type_failing"] == [35]
+
+
 async def test_a_few_dead_jobs_do_not_hide_the_many_that_wait(store):
     await run_jobs(store, 30, **DOWN)
     await run_jobs(store, 1, **DOWN, max_attempts=1)

@@ -49,7 +49,7 @@ def shown(content: bytes | None, content_type: str = "application/json", *, reve
 def masked_json(content: bytes, *, by_value: bool = False) -> Any:
     """Decodes JSON and masks its secrets by name. Raises ValueError if it is invalid or nested too deep.
 
-    `by_value` also masks what looks like a secret, as in errors. That includes a tenth of the ids of a card's length.
+    `by_value` also masks what looks like a secret, as in errors. A long id can look like a card number.
     """
     try:
         value = _masked(decode_exactly(content))[0]

@@ -149,7 +149,6 @@ def _failed_jobs(groups: Sequence[ErrorGroup]) -> Incident:
         count=count,
         unit=jobs_unit(count, "failed"),
         since=min(group.first_at for group in groups),
-        trend=_hourly(groups)[-15:],
         groups=tuple(group.key for group in groups),
     )
 
@@ -244,7 +243,7 @@ def _rejected_jobs(group: ErrorGroup, snapshot: Snapshot) -> Incident:
     workers = snapshot.workers_of(group.queue)
     if workers and all(group.type in worker.types for worker in workers):
         incident = replace(incident, cause=f"The workers of {group.queue} have this task now.", groups=(group.key,))
-    return replace(incident, since=group.first_at, trend=group.hourly[-15:])
+    return replace(incident, since=group.first_at)
 
 
 def describe_unknown_type(queue: str, job_type: str, count: int, state: str) -> Incident:

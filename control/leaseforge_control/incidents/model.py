@@ -94,8 +94,8 @@ class Incident:
     `subject` is the job type, schedule, batch or Redis server. `error` is job data: show it only with the
     permission of `action`.
 
-    `count` is a number of `unit`. `trend` has recent counts, oldest first. `groups` are the keys of the error groups
-    whose dead jobs can be retried. `can_run_now` means that most of its jobs wait to retry.
+    `count` is a number of `unit`. `groups` are the keys of the error groups whose dead jobs can be retried.
+    `can_run_now` means that most of its jobs wait to retry.
 
     For a failing type, `should_pause` means that its jobs are using up their attempts, `is_fixed` that the failures
     have stopped, and `has_successful_retries` that its failed jobs complete without help.
@@ -113,7 +113,6 @@ class Incident:
     count: int | None = None
     unit: str = ""
     since: datetime | None = None
-    trend: tuple[int, ...] = ()
     groups: tuple[str, ...] = ()
     can_run_now: bool = False
     outage: Outage | None = None

@@ -178,7 +178,6 @@ def describe_outage(queue: str, job_type: str, failing: FailingType, deploys: Se
         count=count or None,
         unit="job waits to retry" if count == 1 else "jobs wait to retry",
         since=outage.since,
-        trend=tuple(map(sum, zip(attempts.trend[::2], attempts.trend[1::2], strict=True))) if attempts.errors else (),
         can_run_now=bool(count),
         outage=outage,
         is_fixed=failing.has_stopped and not mostly_fails(attempts),

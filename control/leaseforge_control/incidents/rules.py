@@ -139,7 +139,6 @@ def _check_leases(signals: Signals) -> Iterator[Incident]:
             count=total,
             unit=f"in {LEASE_WINDOW_S // 60} min",
             since=next(point.at for point in signals.throughput if point.recovered),
-            trend=tuple(sum(counts[start : start + 6]) for start in range(0, len(counts), 6)),
         )
 
 

@@ -8,7 +8,7 @@ from leaseforge.features.leases.stalls import BlockedLines, BlockedSchedule, Sta
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.times import format_duration
 from leaseforge_auth.access.permissions import Permission
-from leaseforge_control.incidents.model import Action, Incident
+from leaseforge_control.incidents.model import Action, Incident, jobs_unit
 
 _DOING = {
     JobState.RUNNING: "is still running",
@@ -79,7 +79,7 @@ def _blocked_lines(lines: BlockedLines) -> Incident:
         queue=job.queue,
         subject=job.type,
         count=lines.held,
-        unit="job held" if lines.held == 1 else "jobs held",
+        unit=jobs_unit(lines.held, "held"),
         since=lines.since,
     )
 

@@ -110,6 +110,5 @@ def name_suspect(incident: Incident, suspect: Suspect) -> Incident:
         is_critical=True,
         worker=suspect.worker_ids[0] if len(suspect.worker_ids) == 1 else "",
         suspect=suspect,
-        should_pause=False,
         is_fixed=not suspect.running_ids,
     )

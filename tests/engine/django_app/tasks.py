@@ -97,6 +97,18 @@ async def forget_await(continues: bool) -> None:
         raise Continue
 
 
+@task_options(max_attempts=1)
+@task()
+def fail_after_continue() -> None:
+    def finish_page() -> None:
+        raise Continue
+
+    try:
+        Steps().run("page", finish_page)
+    finally:
+        raise OSError("cannot close the file")
+
+
 @task_options(unique=lambda page: page, debounce=60, expires=3600)
 @task()
 def reindex(page: int) -> None:

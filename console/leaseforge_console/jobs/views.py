@@ -14,7 +14,7 @@ from leaseforge.model.jobs import JobState
 from leaseforge.model.query import RESERVED_NAMES, SUBSTATES, WORD, JobQuery, Term, split_assignment
 from leaseforge.model.ranges import RANGE_NAMES, TIME_NAMES
 from leaseforge_auth.accounts.saved_views import SavedView
-from leaseforge_console.bulk.selection import SelectionBar, selection_bar
+from leaseforge_console.bulk.selection import HELD, SelectionBar, selection_bar
 from leaseforge_console.filters import STATE_LABELS, plural
 from leaseforge_console.jobs.query_times import describe_time
 from leaseforge_control.jobs.leases import LeaseInfo
@@ -145,7 +145,12 @@ class JobList:
     def selection(self) -> SelectionBar:
         """The bar of bulk actions."""
         by_state = self.counts.by_state
-        states = None if by_state is None else [state for state in self.query.states if by_state.get(state)]
+        if by_state is None:
+            return selection_bar(self.query, self.total)
+        states: list[str] = [state for state in self.query.states if by_state.get(state)]
+        held = self.held or sum(job.waits_for == "key" for job in self.found.items)
+        if JobState.SCHEDULED in states and held >= by_state[JobState.SCHEDULED]:
+            states[states.index(JobState.SCHEDULED)] = HELD
         return selection_bar(self.query, self.total, states)
 
 

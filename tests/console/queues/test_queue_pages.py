@@ -186,6 +186,27 @@ async def test_run_now_is_not_offered_for_a_held_job(operator, store, hold):
     assert 'data-states="held"' in (await operator.get("/console/jobs")).text
 
 
+@pytest.mark.parametrize("path", ["/delayed", "/jobs?q=queue:default", "/jobs?q=type:echo"])
+async def test_select_all_offers_run_now_only_if_a_scheduled_job_is_not_held(operator, store, path):
+    async def selected_states():
+        page = (await operator.get(f"/console{path}")).text
+        return set(re.findall(r'data-states="([^"]*)">Select all', page)[0].split()) - {"running"}
+
+    await start_first_of_two(store, key_limit=1)
+    assert await selected_states() == {"held"}
+
+    await store.run(enqueue_job(new_job("echo", delay_ms=60_000)))
+    assert await selected_states() == {"scheduled"}
+
+
+async def test_a_held_job_has_one_state_in_its_row_its_title_and_its_dialog(operator, store):
+    _, held = await start_first_of_two(store, key_limit=1)
+
+    assert "Waits for its key" in await operator.text("/console/jobs")
+    assert "echo Waits for its key" in await operator.text(f"/console/jobs/{held}")
+    assert "State Waits for its key" in await operator.text(f"/console/jobs/{held}/cancel")
+
+
 @pytest.mark.parametrize(("hold", "can_help"), [({"ordered": True}, False), ({"key_limit": 1}, False), ({}, True)])
 async def test_banner_offers_settings_only_if_they_can_help(operator, store, hold, can_help):
     await store.run(configure_queue("default", {"key_limit": 1 if can_help else 5}))

@@ -19,7 +19,8 @@ from leaseforge.model.steps import StepKind, StepState
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.audit.entries import Step, decode
 from leaseforge_auth.audit.store import read_newest_entries
-from leaseforge_console.waits import views
+from leaseforge_console.cache import TimedCache
+from leaseforge_console.waits import routes, views
 from leaseforge_control.background import wait_counter
 from tests.console.browsing import words
 from tests.control.actions.limited import check_refusal, limit_root
@@ -224,6 +225,19 @@ async def test_a_type_is_listed_for_as_long_as_it_has_a_job(viewer, queue):
     assert "collect line No job waits at a step 0 0 0 0 1" in page
     assert "plain" not in page
     assert "No workflows" in await viewer.text("/console/workflows")
+
+
+@pytest.mark.parametrize(("min_cached", "completed"), [(1, 1), (2, 2)])
+async def test_counts_by_state_are_cached_for_many_queues(app, store, queue, monkeypatch, min_cached, completed):
+    monkeypatch.setattr(routes, "MIN_CACHED_SIZE", min_cached)
+    monkeypatch.setattr(routes, "CACHE_TTL_S", 3600)
+    live, cache = app.state.live, TimedCache()
+
+    for _ in range(2):
+        end_after_a_step(queue, "collect", Outcome.COMPLETE)
+        data = await routes._load(store, await live.snapshot(), live.waits, cache, views.WaitFilter())
+
+    assert data.states == {("line", "collect"): {"completed": completed}}
 
 
 async def test_a_rare_type_is_listed_among_the_jobs_of_a_busy_queue(viewer, queue, monkeypatch):

@@ -45,7 +45,7 @@ async def show_form(
         job = await ctx.store.run(get_job(like))
         identity.require_queues(job.queue)
         draft = await asyncio.to_thread(views.duplicate, job)
-        return await _render_payload(ctx, draft)
+        return await _render_payload(ctx, draft, note=views.describe_omissions(job))
     draft = views.blank(queue=queue[:64], job_type=type[: limits.MAX_TYPE_BYTES])
     return await _render_form(ctx, draft, fields=await _fields(ctx.store, draft["type"]))
 

@@ -101,6 +101,13 @@ def duplicate(job: Job) -> Draft:
     )
 
 
+def describe_omissions(job: Job) -> str:
+    """Warns that a duplicate has neither the key nor the cost of this job. Empty if the job has none."""
+    key = "The key is not copied, so the new job ignores its order, limits and pause." if job.key else ""
+    cost = "The cost is not copied, so the new job counts as 1 unit." if job.cost > 1 else ""
+    return f"{key} {cost}".strip()
+
+
 def example_payload(job: Job) -> str:
     """Returns the masked payload, or '' if it cannot be edited."""
     if job.payload is None or not is_json(job.content_type) or len(job.payload) > MAX_BYTES:

@@ -213,6 +213,13 @@ async def test_a_job_that_was_retried_meanwhile_is_left_as_it_is(operator: Visit
     assert (job.state, job.payload) == (JobState.DEAD, PAYLOAD)
 
 
+@pytest.mark.parametrize(("content_type", "is_offered"), [("application/json", True), ("text/plain", False)])
+async def test_editing_is_offered_only_for_json(operator, store, content_type, is_offered):
+    job_id = await dead_job(store, b"1", content_type=content_type)
+
+    assert ("Edit and retry" in await operator.text(f"/console/jobs/{job_id}")) is is_offered
+
+
 async def test_a_viewer_cannot_edit(visit: Callable[[Role], Any], store: Store) -> None:
     job_id = await dead_job(store)
     viewer = await visit(Role.VIEWER)

@@ -192,6 +192,15 @@ async def test_a_form_is_filled_in_like_a_job(operator: Visitor, store: Store) -
     assert (await operator.get(f"{PATH}?like=00000000-0000-4000-8000-000000000000")).status_code == 404
 
 
+@pytest.mark.parametrize("options", [{}, {"key": "acme", "ordered": True}, {"cost": 5}])
+async def test_a_duplicate_warns_that_it_loses_key_and_cost(operator, store, options):
+    job = await store.run(enqueue_job(new_job("send_email", **options)))
+
+    page = await operator.text(f"{PATH}?like={job.id}")
+
+    assert ("key is not copied" in page, "cost is not copied" in page) == ("key" in options, "cost" in options)
+
+
 async def test_roles_see_no_more_than_they_may(visit: Callable[[Role], Any], store: Store) -> None:
     job = new_job("send_email", {"to": "ada"}, queue="hidden-queue")
     await store.run(enqueue_job(job))

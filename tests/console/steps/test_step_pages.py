@@ -111,6 +111,13 @@ async def test_a_wait_that_is_over_offers_no_answer(operator, queue, end, note):
     assert ("No job waits" in await operator.text("/console/waits?kind=approval")) is (end is not pass_deadline)
 
 
+async def test_rescheduling_says_that_it_holds_a_job_beyond_its_wait(operator, queue):
+    job = start(queue)
+    suspend(queue, job, StepKind.SIGNAL)
+
+    assert "even if its wait ends earlier" in await operator.text(f"/console/jobs/{job.id}/reschedule")
+
+
 async def test_a_step_that_the_task_no_longer_reaches_is_marked(operator, queue):
     job = start(queue)
     for name in ("old name", "new name"):

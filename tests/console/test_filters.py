@@ -67,7 +67,7 @@ def test_rates_show_what_means_something(value: float, text: str) -> None:
     assert filters.rate(value) == text
 
 
-def test_worker_has_one_name_and_estimates_have_two_digits() -> None:
+def test_worker_has_one_name_and_estimates_are_rounded() -> None:
     assert [filters.worker_name(name) for name in ("vm-a-18325-6a4bae194e", "mine")] == ["vm-a:18325", "mine"]
     estimates = {0: "0 ms", 0.1234: "120 ms", 0.999: "1 s", 2: "2 s", 59.9: "1 min", 406: "6 min 50 s", 850: "14 min"}
     assert {seconds: filters.about(seconds) for seconds in estimates} == estimates

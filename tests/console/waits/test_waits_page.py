@@ -321,8 +321,10 @@ async def test_removed_steps_are_not_drawn(viewer, queue, restart, done, is_wait
         job = queue.claim_one()
     for name in ("pack", "send"):
         save(queue, job, name)
+    paths = ["/console/waits", f"/console/jobs/{job.id}"]
     if is_waiting:
         suspend(queue, job, StepKind.APPROVAL)
+        paths.append(f"/console/waits?q=id:{job.id}")
 
-    for path in ("/console/waits", f"/console/jobs/{job.id}"):
+    for path in paths:
         assert set(re.findall(r"(\d+) steps done", (await viewer.get(path)).text)) == {done}

@@ -108,7 +108,13 @@ async def test_a_subscription_follows(kind, site):
                     return await asyncio.to_thread(getattr(blocking, method), *args, **options)
                 return await getattr(client, method)(*args, **options)
 
+            async def has_spare_connection():
+                await asyncio.gather(*(call("job", job) for _ in range(4)))
+                return site.proxy.connections > 1
+
             job = await call("enqueue", "echo")
+            # The wait may occupy one connection, and a write on a new one would not be refused.
+            await eventually(has_spare_connection)
             direct.enqueue("echo", id=job.id)
             waiting = asyncio.create_task(call("wait", job.id, timeout=60))
             await eventually(site.old.client.pubsub_channels)

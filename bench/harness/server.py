@@ -1,11 +1,15 @@
 """Starts a Redis server for the benchmarks."""
 
+import os
+import shutil
+import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import redis
 
@@ -39,16 +43,30 @@ class Bench:
 
 
 @contextmanager
-def bench_server(program: str | None = None) -> Iterator[Bench]:
-    """Starts a server without persistence. The default program is the same as for `leaseforge dev`."""
+def bench_server(program: str | None = None, *, sync_ms: int = 0) -> Iterator[Bench]:
+    """Starts a server without persistence. The default program is the same as for `leaseforge dev`.
+
+    Each of its syncs to disk takes at least `sync_ms`.
+    """
     with tempfile.TemporaryDirectory(prefix="leaseforge-bench-") as name:
         folder = Path(name)
         binary = choose_binary(folder) if program is None else find_binary(program)
         if binary is None:
             raise WorkloadFailed(f"{program} is not installed")
-        server = launch_server(folder, binary)
+        with patch.dict(os.environ, {"LD_PRELOAD": _build_slow_disk(folder, sync_ms)} if sync_ms else {}):
+            server = launch_server(folder, binary)
         try:
             with redis.Redis.from_url(server.url) as raw:
                 yield Bench(server.url, raw, str(binary), folder)
         finally:
             server.stop()
+
+
+def _build_slow_disk(folder: Path, sync_ms: int) -> str:
+    """Compiles slow_disk.c, and returns the path of the library."""
+    compiler = shutil.which("cc")
+    if compiler is None:
+        raise WorkloadFailed("a slower disk needs a C compiler: install gcc")
+    source, library = Path(__file__).with_name("slow_disk.c"), folder / "slow_disk.so"
+    subprocess.run([compiler, "-shared", "-fPIC", f"-DSYNC_MS={sync_ms}", "-o", library, source], check=True)
+    return str(library)

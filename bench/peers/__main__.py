@@ -38,6 +38,7 @@ _FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=
 @click.option("--padding", type=click.IntRange(0, 100_000), default=0, help="Bytes to add to each payload.")
 @click.option("--append-only", is_flag=True, help="Write the append-only file in all rows, not only the headlines.")
 @click.option("--appendfsync", type=click.Choice(["everysec", "always"]), default="everysec", help="Redis's setting.")
+@click.option("--sync-ms", type=click.IntRange(0, 100), default=0, help="Makes each sync of Redis take this long.")
 @click.option("--server", help="Server program, such as redis-server. The default is that of `leaseforge dev`.")
 @click.option("--environment", type=_FOLDER, default=".venv/peers", help="Where `make bench-peers` installs the peers.")
 def main(
@@ -50,6 +51,7 @@ def main(
     padding: int,
     append_only: bool,
     appendfsync: str,
+    sync_ms: int,
     server: str | None,
     environment: Path,
 ) -> None:
@@ -60,7 +62,7 @@ def main(
     if not (headlines or workloads or step_workloads):
         choices = "; ".join(row.name for row in (*HEADLINES, *WORKLOADS, *STEP_WORKLOADS))
         raise click.UsageError(f"--only must match one of: {choices}")
-    with bench_server(server) as bench:
+    with bench_server(server, sync_ms=sync_ms) as bench:
 
         @contextmanager
         def start_runners(*others: Peer) -> Iterator[list[Runner]]:
@@ -89,7 +91,7 @@ def main(
                 start_runners(dbos(environment, postgres.dsn())) as runners,
             ):
                 results = {workload.name: _run_workload(workload, runners, rounds) for workload in step_workloads}
-                print_rates("jobs/s, each write synced to disk", results, "DBOS")
+                print_rates("jobs/s, each write synced to disk", results)
         elif not (headlines or workloads):
             raise click.UsageError("the workloads with steps need --peers dbos")
 
@@ -114,7 +116,7 @@ def _compare_headlines(
         )
         for row in headlines
     }
-    print_rates("jobs/s, own worker commands", results, "BullMQ")
+    print_rates("jobs/s, own worker commands", results)
 
 
 def _compare_queues(workloads: Sequence[Workload], runners: Sequence[Runner], rounds: int) -> None:
@@ -124,7 +126,7 @@ def _compare_queues(workloads: Sequence[Workload], runners: Sequence[Runner], ro
         for workload in workloads:
             results[workload.name] = _run_workload(workload, runners, rounds)
     finally:
-        print_rates("jobs/s", results, "BullMQ")
+        print_rates("jobs/s", results)
         print_costs(results, sizes)
 
 

@@ -11,19 +11,21 @@ Rounds = dict[str, list[Figures]]
 """The results of one workload: the figures of each round, by the name of the peer."""
 
 
-def print_rates(title: str, results: Mapping[str, Rounds], rival: str) -> None:
-    """Prints rates and waits, with the ratios of Leaseforge to `before` and to `rival` if they ran."""
+def print_rates(title: str, results: Mapping[str, Rounds]) -> None:
+    """Prints rates and waits, and then how many times as fast Leaseforge is as each other queue."""
     names = list(dict.fromkeys(name for rounds in results.values() for name in rounds))
-    compared = [name for name in ("before", rival) if name in names]
     rows = []
     for workload, rounds in results.items():
         if "p50_ms" in rounds["Leaseforge"][0]:
             waits = _medians(rounds, names, "{p50_ms:.1f} / {p99_ms:.1f}")
-            rows.append([f"{workload}, p50 / p99 ms", *waits, *[""] * len(compared)])
+            rows.append([f"{workload}, p50 / p99 ms", *waits])
         else:
             rates = _medians(rounds, names, "{per_second:,.0f}")
-            rows.append([workload, *rates, *(_ratio(rounds, name) for name in compared)])
-    _print_table([title, *names, *(f"ratio to {name} (min-max)" for name in compared)], *rows)
+            rows.append([workload, *rates])
+    _print_table([title, *names], *rows)
+    if others := [name for name in names if name != "Leaseforge"]:
+        ratios = ([workload, *(_ratio(rounds, name) for name in others)] for workload, rounds in results.items())
+        _print_table(["times as fast as (min-max)", *others], *ratios)
 
 
 def print_costs(results: Mapping[str, Rounds], sizes: Mapping[str, float]) -> None:
@@ -53,5 +55,9 @@ def _ratio(rounds: Rounds, peer: str) -> str:
     if peer not in rounds:
         return ""
     pairs = zip(rounds["Leaseforge"], rounds[peer], strict=True)
-    ratios = [ours["per_second"] / theirs["per_second"] for ours, theirs in pairs]
+    ratios = [_speed(ours) / _speed(theirs) for ours, theirs in pairs]
     return f"{median(ratios):.2f} ({min(ratios):.2f}-{max(ratios):.2f})"
+
+
+def _speed(figures: Figures) -> float:
+    return 1 / figures["p50_ms"] if "p50_ms" in figures else figures["per_second"]

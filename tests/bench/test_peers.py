@@ -8,6 +8,7 @@ from click.testing import CliRunner
 
 from bench.harness.server import WorkloadFailed
 from bench.peers.__main__ import main
+from bench.peers.tables import print_rates
 from bench.peers.workloads import check_runs
 
 
@@ -29,6 +30,15 @@ def test_headlines_run_the_worker_command(tmp_path):
     assert result.exit_code == 0, result.output
     assert re.search(r"^\| empty tasks, 8 threads \| [\d,]+ \|$", result.stdout, re.MULTILINE)
     assert re.search(r"^\| enqueue to result, p50 / p99 ms \| [\d.]+ / [\d.]+ \|$", result.stdout, re.MULTILINE)
+
+
+@pytest.mark.parametrize(("figure", "ratio"), [("per_second", "2.00 (0.50-4.00)"), ("p50_ms", "0.50 (0.25-2.00)")])
+def test_ratio_is_above_one_where_leaseforge_is_faster(figure, ratio, capsys):
+    values = {"Leaseforge": (2, 8, 3), "Huey": (1, 2, 6)}
+
+    print_rates("", {"row": {name: [{figure: each, "p99_ms": 9} for each in values[name]] for name in values}})
+
+    assert f"| row | {ratio} |" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(("numbers", "message"), [([0, 2], "job 1 ran 0 times"), ([0, 1, 1], "job 1 ran 2 times")])

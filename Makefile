@@ -15,6 +15,9 @@ parallel = -n $(1) --dist loadfile --no-loadscope-reorder
 pytest = $(BIN)/pytest -m "$(2) and not soak" $(call parallel,$(1)) $(3)
 # They test the images and not the Redis server, so one run is enough.
 IMAGE_TESTS := tests/deploy/test_image_build.py tests/deploy/test_compose_containers.py
+PRODUCT := api auth cli console control engine static templates worker
+# They test what programs rely on. The other folders test the repository, deployments, faults and pages in a browser.
+PUBLIC_TESTS := $(addprefix tests/,api auth cli console control engine examples releases security worker)
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # What the tests with the mark `system` need, by the names in .ci/ensure.
@@ -24,7 +27,7 @@ export UV_NO_PROGRESS := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: help run test test-slow test-system test-all test-pythons test-kubernetes test-newest test-oldest check e2e docs
-.PHONY: screenshots bench bench-peers proto lock build images clean browser programs
+.PHONY: test-previous screenshots bench bench-peers proto lock build images clean browser programs
 .PHONY: matrix matrix-redis matrix-secure matrix-cluster matrix-soak matrix-images
 # The groups of tests would take the cores from each other.
 .NOTPARALLEL:
@@ -130,6 +133,13 @@ test-newest: .venv/.installed-dev ## try the wheel with the newest packages that
 
 test-oldest: .venv/.installed-dev ## try the wheel with the oldest packages that pyproject.toml allows
 	LEASEFORGE_TEST_PACKAGES=oldest $(BIN)/pytest tests/contracts/test_wheel.py
+
+test-previous: browser programs ## run the tests of an earlier release against this code (RELEASE=v1.0.0)
+	$(if $(RELEASE),,$(error Name the tag or commit of the release, such as RELEASE=v1.0.0))
+	rm -rf build/previous && mkdir -p build/previous
+	git archive $(RELEASE) -- . $(addprefix :!,$(PRODUCT)) | tar -x -C build/previous
+	ln -s $(addprefix ../../,$(PRODUCT)) build/previous
+	cd build/previous && ../../$(BIN)/pytest -m "not soak" $(call parallel,$(PROCESSES)) $(PUBLIC_TESTS)
 
 images: ## build the container images of server and worker (ENGINE=podman for another builder)
 	for target in server worker; do \

@@ -14,11 +14,14 @@ from leaseforge.model.redaction import MASK
 from leaseforge_console.json_tokens import print_lines, tokens
 from leaseforge_console.payloads import is_hidden, visible
 
-NEW_MASK = f'"{MASK} new"'
+FORM_MASK = "••••••"
+"""Stands for a secret in a form. It must not change, because a server of another release may receive the form."""
+NEW_MASK = f'"{FORM_MASK} new"'
 """Replaces a newly entered secret in the diff."""
 
 _BYTE = re.compile(r"^(?:JSON is malformed: )?(?P<why>.*?) \(byte (?P<byte>\d+)\)$")
-_MARKER = re.compile(rf'"{re.escape(MASK)} (\d{{1,6}})"')
+_ANY_MASK = re.compile(f"{FORM_MASK}|{re.escape(MASK)}")
+_MARKER = re.compile(rf'"{FORM_MASK} (\d{{1,6}})"')
 _SURROGATES = (r"u[dD][89abAB][0-9a-fA-F]{2}", r"u[dD][c-fC-F][0-9a-fA-F]{2}")
 _ESCAPE = re.compile(
     rf"\\(?:{_SURROGATES[0]}\\{_SURROGATES[1]}|(?P<half>{_SURROGATES[0]}|{_SURROGATES[1]})|.)", re.DOTALL
@@ -26,7 +29,6 @@ _ESCAPE = re.compile(
 _LONE_SURROGATE = "is half of a character, and its other half is missing"
 _EXCERPT_CHARS = 40
 _CLEARER_MESSAGES = {"expected '\"'": "a name in double quotes is expected"}
-_ESCAPED_MASK = MASK.replace("[", "\\u005b")
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,10 +110,11 @@ def with_markers(text: str) -> tuple[str, tuple[str, ...]]:
 
     def mark(number: int, value: str) -> str:
         values.append(value)
-        return f'"{MASK} {number}"'
+        return f'"{FORM_MASK} {number}"'
 
-    # Escape the mask in the payload, so that it cannot be read as a marker.
-    return without_secrets(text.replace(MASK, _ESCAPED_MASK), mark), tuple(values)
+    # Escape the masks in the payload, so that they cannot be read as markers.
+    escaped = _ANY_MASK.sub(lambda mask: "".join(f"\\u{ord(character):04x}" for character in mask[0]), text)
+    return without_secrets(escaped, mark), tuple(values)
 
 
 def without_new_secrets(text: str) -> str:
@@ -132,7 +135,7 @@ def restored(text: str, values: tuple[str, ...]) -> tuple[str, Fault | None]:
             hidden.append(bool(hidden and hidden[-1]) or is_hidden(token.name, token.text))
         elif token.kind == "close":
             hidden.pop()
-        elif token.kind == "value" and MASK in token.text:
+        elif token.kind == "value" and _ANY_MASK.search(token.text):
             found = _MARKER.fullmatch(token.text)
             number = int(found[1]) if found else 0
             if not 1 <= number <= len(values):

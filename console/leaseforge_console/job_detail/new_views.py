@@ -8,12 +8,11 @@ from datetime import datetime
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Job, NewJob
-from leaseforge.model.redaction import MASK
 from leaseforge.model.times import parse_duration, parse_local_time
 from leaseforge.model.validation import JSON, is_job_id, new_job
 from leaseforge_console.filters import TIME_ZONE, size
 from leaseforge_console.job_detail.edit_views import MAX_BYTES
-from leaseforge_console.job_detail.json_text import Fault, find_json_error, pretty, restored, without_secrets
+from leaseforge_console.job_detail.json_text import FORM_MASK, Fault, find_json_error, pretty, restored, without_secrets
 from leaseforge_console.job_detail.payload_form import PayloadForm
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.masking import is_json
@@ -113,7 +112,7 @@ def example_payload(job: Job) -> str:
     if job.payload is None or not is_json(job.content_type) or len(job.payload) > MAX_BYTES:
         return ""
     text = job.payload.decode(errors="replace")
-    return "" if find_json_error(text) else pretty(without_secrets(text, lambda *_: f'"{MASK}"'))
+    return "" if find_json_error(text) else pretty(without_secrets(text, lambda *_: f'"{FORM_MASK}"'))
 
 
 def build_form(

@@ -99,9 +99,9 @@ async def test_nothing_changed_is_a_plain_retry_and_leaves_every_byte(operator: 
 async def test_a_masked_value_typed_over_is_replaced_and_not_shown(operator: Visitor, store: Store) -> None:
     job_id = await dead_job(store)
 
-    preview = await edit(operator, job_id, lambda text: text.replace("[masked] 1", "correct horse"))
+    preview = await edit(operator, job_id, lambda text: text.replace("•••••• 1", "correct horse"))
     assert "correct horse" not in AREA.sub("", preview.text)
-    assert "[masked] new" in preview.text
+    assert "•••••• new" in preview.text
     await send(operator, job_id, preview.text)
 
     assert json.loads((await job_of(store, job_id)).payload or b"")["user"]["password"] == "correct horse"
@@ -119,10 +119,10 @@ async def test_a_masked_value_typed_over_is_replaced_and_not_shown(operator: Vis
         (lambda _: "", "The payload is empty: line 1, column 1."),
         (lambda _: "[" * 80 + "]" * 80, "Nested deeper than 64 levels"),
         (
-            lambda text: text.replace('"name": "Ada"', '"note": "[masked] 1"'),
+            lambda text: text.replace('"name": "Ada"', '"note": "•••••• 1"'),
             "cannot move to where it would not be masked",
         ),
-        (lambda text: text.replace("[masked] 1", "[masked] 7"), "not a known masked value"),
+        (lambda text: text.replace("•••••• 1", "•••••• 7"), "not a known masked value"),
         (lambda _: '"' + "x" * 300_000 + '"', "At most 256.0 KiB"),
         (lambda _: "<script>alert(1)</script>", "Invalid character: line 1, column 1."),
     ],

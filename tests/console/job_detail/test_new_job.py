@@ -137,7 +137,7 @@ async def test_all_mistakes_are_shown_at_once_and_the_input_stays(operator: Visi
     [
         ({"delay": "5", "at": "2030-05-01T08:15"}, "Cannot be combined with a delay"),
         ({"payload": ""}, "The payload is empty"),
-        ({"payload": '{"password": "[masked]"}'}, "not a known masked value"),
+        ({"payload": '{"password": "••••••"}'}, "not a known masked value"),
         ({"payload": '"' + "x" * 300_000 + '"'}, "At most 256.0 KiB"),
         ({"queue": "sys"}, "'sys' is reserved."),
         ({"type": "<script>\u0007"}, "Must have printable characters only, not U+0007."),
@@ -174,7 +174,7 @@ async def test_the_last_payload_of_the_type_is_an_example_without_its_secrets(op
     _, page = await fill(operator, type="send_email", step="example", tags="kept")
     _, unknown = await fill(operator, type="nothing_like_it", step="example", payload='{"mine": 1}')
 
-    assert json.loads(typed_in(page.text)) == {"to": "ada1", "token": "[masked]", "<b>": "{{ 7 * 7 }}"}
+    assert json.loads(typed_in(page.text)) == {"to": "ada1", "token": "••••••", "<b>": "{{ 7 * 7 }}"}
     assert "tok_secret" not in page.text
     assert 'value="kept"' in page.text
     assert typed_in(unknown.text) == '{"mine": 1}'

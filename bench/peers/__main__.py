@@ -66,7 +66,7 @@ def main(
 
         @contextmanager
         def start_runners(*others: Peer) -> Iterator[list[Runner]]:
-            peers = [leaseforge(), *others]
+            peers = [leaseforge(), *([leaseforge("before", before)] if before else []), *others]
             with start_programs(peers, bench.url) as producers:
                 yield [
                     Runner(bench, peer, producer, scale, processes, padding)
@@ -82,7 +82,7 @@ def main(
         if workloads:
             bench.raw.config_set("appendfsync", appendfsync, "appendonly", "yes" if append_only else "no")
             queues = [known[name] for name in selected if name in known]
-            with start_runners(*([leaseforge("before", before)] if before else []), *queues) as runners:
+            with start_runners(*queues) as runners:
                 _compare_queues(workloads, runners, rounds)
         if step_workloads and "dbos" in selected:
             bench.raw.config_set("appendfsync", "always", "appendonly", "yes")

@@ -7,6 +7,8 @@ BIN := .venv/bin
 # wait less. Files keep their order: the long ones are not at the end, where one would run alone.
 PROCESSES ?= 3
 BROWSERS ?= 2
+# These groups wait most, for failovers and system programs.
+test-slow test-system: PROCESSES = 4
 # Each test is in one of these groups, or has the mark `soak`.
 QUICK := not slow and not system
 SLOW := slow and not system

@@ -144,7 +144,8 @@ class AttemptModel(QueueState):
     ) -> Exchange:
         settled = self.settle(settlements)
         # What this very call put off by nothing is due a little later than what was due when its step began.
-        fresh = {one.id for one, answer in zip(settlements, settled, strict=True) if answer == "retrying"}
+        answers = zip(settlements, settled, strict=True)
+        fresh = {one.id for one, answer in answers if answer in ("retrying", "scheduled")}
         self.promote(200, last=fresh)
         last = self.claims.get(run_id)
         if want and last is not None and last[0] >= number:

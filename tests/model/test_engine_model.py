@@ -11,8 +11,9 @@ import pytest
 from hypothesis import HealthCheck, seed, settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
+from leaseforge.core.transitions.worker import Outcome
 from leaseforge.store.sync_store import connect_sync
-from tests.model.actions import ACTIONS, FIRST, Action
+from tests.model.actions import ACTIONS, FIRST, Action, Ending, Enqueue, Exchange, Order
 from tests.model.comparison import Comparison
 from tests.support.raw_client import raw_client
 
@@ -62,6 +63,23 @@ def explore(machine: type[EngineMachine], examples: int, default_seed: int) -> N
         comparison = machine.comparison
         print(f"{comparison.compared:,} comparisons, {comparison.lost} examples skipped because the machine paused")
         print(f"what happened: {dict(comparison.totals)}")
+
+
+@pytest.mark.one_server
+def test_jobs_that_one_exchange_makes_due_become_ready_in_the_order_of_the_model(machine: type[EngineMachine]) -> None:
+    outcomes = [Outcome.FAIL, Outcome.CONTINUE, Outcome.SNOOZE, Outcome.CRASH] * 2
+    endings = tuple(
+        Ending(pick, "own", outcome, delay_ms=0, permanent="", timed_out=False, result=b"", follow_ups=())
+        for pick, outcome in enumerate(outcomes)
+    )
+    comparison = machine.comparison
+    comparison.begin()
+    comparison.act(Enqueue("line", (Order(),) * len(endings), times=1))
+    comparison.act(Exchange("line", "w1", woken=False, want=len(endings), lease_ms=60_000, endings=(), times=1))
+
+    comparison.act(Exchange("line", "w1", woken=False, want=0, lease_ms=60_000, endings=endings, times=1))
+
+    assert comparison.compared == 3 or comparison.lost
 
 
 @pytest.mark.timeout(600)

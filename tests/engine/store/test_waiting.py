@@ -28,7 +28,7 @@ async def blocked(live_queue: LiveQueue, count: int = 1) -> None:
 async def test_a_token_that_is_there_is_taken_at_once(waiter: Store, live_queue: LiveQueue) -> None:
     live_queue.add()
 
-    assert await waiter.wait(["other", live_queue.name], timeout_s=30.0) == live_queue.name
+    assert await waiter.wait(["other", live_queue.name], timeout_s=0.1) == live_queue.name
     assert not live_queue.take_wake_token()
 
 

@@ -190,8 +190,9 @@ def test_all_processes_work_serve_metrics_and_drain_after_one_signal(parent: Cal
     pids = running.pids()
     os.killpg(running.process.pid, signal.SIGINT)
     eventually_sync(lambda: len(events(running.process, "worker_draining")) == 2, within_s=20)
+    # The parent may handle its signal later than the processes do.
+    eventually_sync(lambda: running.get("/ready") == (503, '{"status":"not_ready"}'), within_s=20)
     assert running.get("/livez")[0] == 200
-    assert running.get("/ready") == (503, '{"status":"not_ready"}')
     for process in (1, 2):
         assert running.get("/health", process)[0] == 200
         assert running.get("/ready", process) == (503, '{"status":"not_ready","redis":"ok"}')

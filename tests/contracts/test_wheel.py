@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import tarfile
 import tomllib
 import zipfile
 from collections.abc import Callable, Iterator
@@ -153,6 +154,20 @@ def test_every_module_script_page_and_asset_is_in_the_wheel(contents: frozenset[
 
     assert expected - contents == set()
     assert any(name.endswith(".lua") for name in expected)
+
+
+def test_the_links_of_make_test_previous_hide_no_source_from_the_sdist(tmp_path: Path) -> None:
+    for name in ("pyproject.toml", "README.md", "LICENSE", ".gitignore"):
+        shutil.copy(ROOT / name, tmp_path)
+    (tmp_path / "engine").mkdir()
+    (tmp_path / "engine/module.py").touch()
+    (tmp_path / "build/previous").mkdir(parents=True)
+    (tmp_path / "build/previous/engine").symlink_to("../../engine")
+
+    run(sys.executable, "-m", "build", "--sdist", "--no-isolation", tmp_path)
+
+    with tarfile.open(next(tmp_path.glob("dist/*.tar.gz"))) as archive:
+        assert "engine/module.py" in [name.partition("/")[2] for name in archive.getnames()]
 
 
 def test_the_licence_travels_along(contents: frozenset[str], wheel: Path) -> None:

@@ -11,7 +11,9 @@ import httpx
 
 from leaseforge import Retry, current_context, default_client, task
 
-http = httpx.AsyncClient(base_url=os.environ["MODEL_URL"], timeout=60)
+# Many servers close an idle connection after five seconds, and a call that reuses it at that moment fails.
+limits = httpx.Limits(max_connections=100, keepalive_expiry=2)
+http = httpx.AsyncClient(base_url=os.environ["MODEL_URL"], timeout=60, limits=limits)
 
 
 @task(queue="model", cost=lambda prompt: len(prompt) / 4 + 100, max_attempts=3, expires=timedelta(days=1))

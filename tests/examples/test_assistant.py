@@ -5,6 +5,7 @@ import re
 import shutil
 import signal
 import sys
+import time
 from collections import Counter
 
 import httpx
@@ -28,7 +29,7 @@ class Assistant:
         self.folder, self.processes, self.client = folder, processes, client
         self.api_port, self.web_port = free_port(), free_port()
         self.api_url, self.web_url = (f"http://127.0.0.1:{port}" for port in (self.api_port, self.web_port))
-        self.http = httpx.Client(timeout=30, trust_env=False)
+        self.http = httpx.Client(timeout=30, trust_env=False, limits=httpx.Limits(max_keepalive_connections=0))
         self.env = {
             "LEASEFORGE_REDIS_URL": secure_url(redis_url, "worker"),
             "LEASEFORGE_LEASE_SECONDS": "4",
@@ -148,6 +149,16 @@ def test_outage_pauses_the_queue_and_uses_no_attempt(assistant, is_listening):
 
     assert assistant.results(jobs) == [f"OUTAGE {number}" for number in range(10)]
     assert {assistant.client.job(job).failures for job in jobs} == {0}
+
+
+def test_idle_connection_is_dropped_before_the_api_closes_it(assistant):
+    assistant.results([assistant.complete("before a rest")])
+    time.sleep(3)
+
+    assistant.results([assistant.complete("after a rest")])
+
+    *_, earlier_port, later_port = re.findall(r':(\d+) - "POST /complete', assistant.api.output())
+    assert later_port != earlier_port
 
 
 def test_stop_button_ends_the_call_and_the_stream(assistant):

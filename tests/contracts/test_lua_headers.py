@@ -252,8 +252,8 @@ def test_only_a_function_that_is_called_by_name_can_be_deferred(tmp_path: Path, 
         library_that_defers(tmp_path, name).load("main")
 
 
-def test_a_script_that_defers_defines_each_name_once() -> None:
-    for script in (SCRIPTS.load(name) for name in SCRIPTS.names() if header(SCRIPTS, name).defers):
+def test_a_script_defines_each_name_once() -> None:
+    for script in map(SCRIPTS.load, SCRIPTS.names()):
         names = re.findall(r"^local (?:function )?(\w+)", script.text, re.MULTILINE)
 
         assert len(names) == len(set(names)), script.name

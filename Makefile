@@ -136,8 +136,8 @@ test-newest: .venv/.installed-dev ## try the wheel with the newest packages that
 test-oldest: .venv/.installed-dev ## try the wheel with the oldest packages that pyproject.toml allows
 	LEASEFORGE_TEST_PACKAGES=oldest $(BIN)/pytest tests/contracts/test_wheel.py
 
-test-previous: browser programs ## run the tests of an earlier release against this code (RELEASE=v1.0.0)
-	@[ -n "$(RELEASE)" ] || { echo "Name the tag or commit of the release, such as RELEASE=v1.0.0." >&2; exit 2; }
+test-previous: browser programs ## run the tests of an earlier release against this code (RELEASE=519ac307)
+	@[ -n "$(RELEASE)" ] || { echo "Name the commit of the release, such as RELEASE=519ac307." >&2; exit 2; }
 	rm -rf build/previous && mkdir -p build/previous
 	git archive $(RELEASE) -- . $(addprefix :!,$(PRODUCT)) | tar -x -C build/previous
 	ln -s $(addprefix ../../,$(PRODUCT)) build/previous

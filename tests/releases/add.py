@@ -75,7 +75,7 @@ def checkout(commit: str) -> Iterator[tuple[Path, dict[str, str]]]:
     with TemporaryDirectory() as folder:
         code = Path(folder)
         subprocess.run(["tar", "-x", "-C", code], input=_git("archive", commit), check=True)
-        for module in ("tasks", "workflows", "celery_app"):
+        for module in ("tasks", "workflows", "celery_app", "events"):
             shutil.copy(FOLDER / f"{module}.py", code / f"release_{module}.py")
         (code / "sitecustomize.py").write_text(SITECUSTOMIZE)
         env = {name: value for name, value in os.environ.items() if not name.startswith("LEASEFORGE_")}
@@ -134,6 +134,9 @@ def _use_release(code: Path, env: Mapping[str, str], url: str, dsn: str) -> dict
             if (code / "worker/leaseforge_worker/queue_guards.py").exists():
                 with start_worker(start, url, "release_tasks", "--queues", "pages", "--guarded-queues", "*", env=env):
                     recording.add_changed_retry_and_foreign_job()
+            if '"Continue"' in (code / "engine/leaseforge/__init__.py").read_text():
+                with start_worker(start, url, "release_events", "--queues", "events,tokens", env=env):
+                    recording.add_lines_parts_and_debts(env)
             recording.add_views()
             if dsn:
                 recording.wait("/api/system/health", lambda health: health["journal"]["waiting_changes"] == 0)

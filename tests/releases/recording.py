@@ -208,6 +208,15 @@ class Recording:
         self.enqueue("changed-retry", "crawl", "pages", until="retrying", payload={"page": 1})
         self.enqueue("foreign", "echo", "pages", until="dead")
 
+    def add_lines_parts_and_debts(self, env: Mapping[str, str]) -> None:
+        """Needs a worker for the queues `events` and `tokens`."""
+        jobs = self.facts["jobs"]
+        jobs |= json.loads(subprocess.check_output([sys.executable, "-m", "release_events"], env=env))
+        self.wait(f"/api/jobs/{jobs['event-1']}", lambda job: job["status"] == "retrying")
+        self.wait(f"/api/jobs/{jobs['event-3']}", lambda job: job.get("waits_for") == "key")
+        self.wait(f"/api/jobs/{jobs['pages']}", lambda job: job["payload"] == {"pages": [1, 2]})
+        self.wait(f"/api/jobs/{jobs['costly']}", lambda job: job["status"] == "completed")
+
     def add_limited_accounts(self) -> None:
         account = {"roles": ["operator"], "password": PASSWORD}
         self.send("POST", "/api/users", account | {"username": "mia", "queues": ["mail"]})

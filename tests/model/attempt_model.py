@@ -305,6 +305,7 @@ class AttemptModel(QueueState):
     def _continue(self, job: JobPicture, settlement: Settlement) -> None:
         self._add_history(job, "continued", job.token, ("", "", ""))
         job.earlier_failures += job.failures
+        job.parts += 1
         job.state, job.failures, job.recoveries, job.error, job.error_kind = "scheduled", 0, 0, None, None
         due = self.places[settlement.id] = self.now + settlement.delay_ms
         if settlement.revision and settlement.revision.payload is not None:

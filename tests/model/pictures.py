@@ -23,7 +23,7 @@ _TIMES = frozenset(
 )
 _WHOLE = frozenset(
     {"priority", "seq", "attempts", "attempts_base", "failures", "recoveries", "replays", "releases", "rev"}
-    | {"unique_ttl", "holds", "size", "follow_ups", "earlier_failures"}
+    | {"unique_ttl", "holds", "size", "follow_ups", "earlier_failures", "parts"}
 )
 _OWN = frozenset({*STATES, "meta", "counts", "types", "errors", "outbox", "wake"})
 
@@ -50,6 +50,7 @@ class JobPicture:
     attempts_base: int = 0
     failures: int = 0
     earlier_failures: int = 0
+    parts: int = 0
     recoveries: int = 0
     replays: int = 0
     releases: int = 0
@@ -271,6 +272,7 @@ class _Reader:
         values: dict[str, Any] = {}
         for name, word in record.items():
             values[name] = self._time(word) if name in _TIMES else int(word) if name in _WHOLE else word
+        values.pop("parts_ms", None)  # a sum of real times
         job = JobPicture(**{"type": "", "state": "", "created_at": 0, **values})
         job.payload = record["payload"].encode(errors="surrogateescape") if "payload" in record else None
         job.payload = parts.get(f"{job_id}:in", job.payload)

@@ -63,6 +63,8 @@ def test_each_page_has_its_own_attempts_and_stores_its_follow_ups_once(run, queu
     assert (job.state, sorted(stored)) == ("completed", [1, 2, 3])
     outcomes = [(attempt.outcome, bool(attempt.error)) for attempt in job.history]
     assert outcomes == [("failed", True), ("continued", False)] * 2 + [("failed", True)]
+    parts = [attempt.ended_at - attempt.started_at for attempt in job.history if attempt.outcome == "continued"]
+    assert (job.parts, job.parts_seconds) == (2, sum(parts, timedelta()).total_seconds())
 
 
 def test_steps_start_again_without_a_new_payload(run):

@@ -147,6 +147,20 @@ def sync_store(redis_url: str) -> Iterator[SyncStore]:
     connected.close()
 
 
+@pytest.fixture(scope="module")
+def paused_incident_loops() -> Iterator[None]:
+    """Keeps the application that a file's tests share from evaluating incidents and sending alerts on a timer.
+
+    A round in the middle of a test would cache or store what it finds in half of the test's data.
+    Tests call `evaluate_incidents` and `dispatch_alerts` instead.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        # Both loops wait before their first round.
+        patch.setattr("leaseforge_control.background.incident_evaluator.EVERY_S", 86_400)
+        patch.setattr("leaseforge_control.background.alert_dispatcher.IDLE_S", 86_400)
+        yield
+
+
 @pytest.fixture
 def chance(request: pytest.FixtureRequest) -> random.Random:
     """Random numbers, the same in every run except in soak tests. LEASEFORGE_TEST_SEED repeats a failed run."""

@@ -60,7 +60,7 @@ async def store(redis_url: str) -> AsyncIterator[Store]:
 
 
 @pytest.fixture(scope="module")
-def app(store: Store) -> Litestar:
+def app(store: Store, paused_incident_loops: None) -> Litestar:
     return create_server_app(ServerSettings.read({"LEASEFORGE_AUTH_SECRET": SECRET}), store)
 
 

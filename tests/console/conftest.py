@@ -42,7 +42,7 @@ def settings() -> Mapping[str, str]:
 
 
 @pytest.fixture(scope="module")
-async def app(store: Store, settings: Mapping[str, str]) -> AsyncIterator[Litestar]:
+async def app(store: Store, settings: Mapping[str, str], paused_incident_loops: None) -> AsyncIterator[Litestar]:
     built = create_server_app(ServerSettings.read({"LEASEFORGE_AUTH_SECRET": SECRET, **settings}), store)
     async with built.lifespan():
         yield built

@@ -4,7 +4,7 @@ The test takes the routes from the application and finds their forms by followin
 """
 
 import re
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
@@ -20,7 +20,6 @@ from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import create_account
 from leaseforge_console.queues.settings import SETTINGS
-from leaseforge_control.background import alert_dispatcher, incident_evaluator
 from tests.api.alerts.conftest import hosts  # noqa: F401 (blocks name resolution and outside connections)
 from tests.api.test_routes import ROUTES, Route
 from tests.console.browsing import Visitor, words
@@ -212,15 +211,6 @@ async def browser(app: Litestar, cookies: Mapping[str, str] = {}) -> AsyncIterat
     transport = httpx.ASGITransport(app=cast(Any, app), raise_app_exceptions=False)
     async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1", cookies=dict(cookies)) as client:
         yield Visitor(client)
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _no_incidents_or_alerts_by_the_clock() -> Iterator[None]:
-    """Both loops write to the same keys as the forms. Both wait before their first round."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(incident_evaluator, "EVERY_S", 86_400)
-        patch.setattr(alert_dispatcher, "IDLE_S", 86_400)
-        yield
 
 
 @pytest.fixture(scope="module")

@@ -16,9 +16,10 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from tests.support.docs import ROOT, code_blocks
+from tests.support.ports import free_port
 from tests.support.processes import Process, StartProcess
 from tests.support.programs import find_program
-from tests.support.waiting import eventually_sync, free_port
+from tests.support.waiting import eventually_sync
 
 PAGE = ROOT / "docs" / "operations" / "high-availability.md"
 ADMIN = {"username": "admin", "password": "ADMIN_PASSWORD"}

@@ -15,8 +15,9 @@ from leaseforge.store.permissions import worker_permissions
 from leaseforge.store.server_report import SendCommand
 from tests.cluster.redis_cluster import SLOTS, Node, OwnCluster, running_node, slot_of
 from tests.cluster.topologies import Topology, sentinel_topology
+from tests.support.ports import free_port
 from tests.support.servers import chosen_binary
-from tests.support.waiting import eventually, free_port
+from tests.support.waiting import eventually
 
 
 class RestrictedStore(Store):

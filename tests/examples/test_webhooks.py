@@ -14,7 +14,7 @@ from leaseforge import JobState, PermanentFailure
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge.testing import run_task
-from tests.support.waiting import free_port
+from tests.support.ports import free_port
 from tests.worker.workers import a_worker, ended, enqueue
 
 

@@ -8,8 +8,9 @@ from typing import Any, Self
 import redis
 
 from leaseforge.features.embedded.server import EmbeddedServer
+from tests.support.ports import free_port
 from tests.support.servers import chosen_binary
-from tests.support.waiting import eventually_sync, free_port
+from tests.support.waiting import eventually_sync
 
 
 class FaultyServer:

@@ -14,9 +14,10 @@ from tests.api.server.test_serve import is_ready, request
 from tests.faults.audit import audit
 from tests.faults.produced import Produced
 from tests.support.leaseforge_processes import LEASEFORGE, ROOT
+from tests.support.ports import free_port
 from tests.support.processes import Process, StartProcess
 from tests.support.proxy import Proxy, calls_of, never, proxied
-from tests.support.waiting import eventually, free_port
+from tests.support.waiting import eventually
 from tests.worker.workers import counts
 
 JOBS = 200

@@ -18,8 +18,9 @@ from tests.faults.produced import Produced
 from tests.faults.servers import FaultyServer
 from tests.faults.workers import TASKS, Crew, log_lines
 from tests.support.leaseforge_processes import LEASEFORGE, ROOT
+from tests.support.ports import free_port
 from tests.support.processes import StartProcess
-from tests.support.waiting import eventually, free_port
+from tests.support.waiting import eventually
 from tests.worker.workers import all_ended, counts, ended, enqueue, many, the_job
 
 

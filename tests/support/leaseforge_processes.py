@@ -8,10 +8,11 @@ from pathlib import Path
 
 import httpx
 
+from tests.support.ports import free_port
 from tests.support.processes import Process, StartProcess
 from tests.support.raw_client import raw_client
 from tests.support.secure_redis import secure_url
-from tests.support.waiting import eventually_sync, free_port
+from tests.support.waiting import eventually_sync
 
 ROOT = Path(__file__).parents[2]
 LEASEFORGE = (sys.executable, "-m", "leaseforge_cli")

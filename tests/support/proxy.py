@@ -11,7 +11,7 @@ from typing import Self
 from urllib.parse import urlsplit
 
 from leaseforge.store.scripts import SCRIPTS
-from tests.support.waiting import free_port
+from tests.support.ports import free_port
 
 Condition = Callable[[bytes], bool]
 """Selects requests by their bytes."""

@@ -18,7 +18,7 @@ from redis.retry import Retry
 
 from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store import async_store, connections, sync_store
-from tests.support.waiting import free_port
+from tests.support.ports import free_port
 
 IS_SECURE = os.environ.get("LEASEFORGE_TEST_SERVER") == "secure"
 _ADMIN = "tests"

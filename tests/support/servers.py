@@ -12,9 +12,9 @@ import redis
 from leaseforge.features.embedded.binary import BUNDLED, EmbeddedServerError, ServerBinary, find_binary
 from leaseforge.features.embedded.server import EmbeddedServer
 from tests.support.components import unavailable
+from tests.support.ports import free_port
 from tests.support.programs import require_system_mark
 from tests.support.secure_redis import IS_SECURE, load_users, plain_url, secure_config
-from tests.support.waiting import free_port
 
 BINARIES = {"embedded": BUNDLED, "redis": "redis-server"}
 SERVER_PARAMS = ["embedded", pytest.param("redis", marks=pytest.mark.system)]

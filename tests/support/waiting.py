@@ -2,12 +2,11 @@
 
 import asyncio
 import inspect
-import random
-import socket
 import time
 from collections.abc import Awaitable, Callable
-from contextlib import ExitStack
 from typing import Any, TypeVar, overload
+
+from tests.support.ports import free_port as free_port
 
 Value = TypeVar("Value")
 PATIENCE_S = 30.0
@@ -54,22 +53,6 @@ def eventually_sync(condition: Callable[[], Value], *, within_s: float = PATIENC
         if time.monotonic() > deadline:
             raise AssertionError(f"not true within {within_s:g} s: {_name(condition)}") from failure
         time.sleep(every_s)
-
-
-def free_port(*, following: int = 0) -> int:
-    """A loopback port that is free now, like the `following` ports after it.
-
-    It is below the range from which the system takes the ports of outgoing connections.
-    """
-    while True:
-        port = random.randrange(10_000, 32_000)
-        with ExitStack() as probes:
-            try:
-                for number in range(port, port + 1 + following):
-                    probes.enter_context(socket.socket()).bind(("127.0.0.1", number))
-            except OSError:
-                continue
-            return port
 
 
 def _name(condition: Callable[[], object]) -> str:

@@ -17,7 +17,8 @@ from leaseforge_worker.running.recycling import Predecessor
 from leaseforge_worker.settings import WorkerSettings
 from leaseforge_worker.worker import RECYCLED, BaseWorker
 from tests.support.leaseforge_processes import start_worker
-from tests.support.waiting import eventually, free_port
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 from tests.worker.workers import counts, ended, enqueue, many, running, the_job
 
 

@@ -29,7 +29,8 @@ from leaseforge.tasks.registry import Registry
 from leaseforge_worker.demo.tasks import TASKS
 from leaseforge_worker.settings import WorkerSettings
 from leaseforge_worker.worker import BaseWorker
-from tests.support.waiting import eventually, free_port
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 from tests.worker.workers import a_worker, all_ended, counts, ended, enqueue, many, running, the_job, the_worker, until
 
 DEMO = tuple(TASKS)

@@ -15,9 +15,9 @@ from leaseforge.store.server_report import SlowCall
 from leaseforge_console.system.views import system_page
 from tests.console.browsing import Visitor, words
 from tests.console.sample import ago, snapshot
+from tests.support.ports import free_port
 from tests.support.raw_client import raw_client
 from tests.support.server_reports import HEALTHY, MEMORY
-from tests.support.waiting import free_port
 
 
 def test_slow_calls_are_grouped_by_script_with_the_slowest_first() -> None:

@@ -14,9 +14,10 @@ from leaseforge.store import base_store, subscriptions
 from leaseforge.store.async_store import connect
 from tests.cluster.redis_cluster import running_node
 from tests.engine.store.any_store import open_store
+from tests.support.ports import free_port
 from tests.support.proxy import Proxy, never
 from tests.support.servers import chosen_binary
-from tests.support.waiting import eventually, free_port
+from tests.support.waiting import eventually
 
 READY = "lf:{default}:ready"
 

@@ -1,6 +1,5 @@
 """What an operator is told of the server itself, and what happens where it may not be asked."""
 
-import socket
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -11,7 +10,7 @@ from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.server_report import slow_calls
-from tests.support import OwnServer
+from tests.support import OwnServer, free_port
 from tests.support.live_queue import LiveQueue
 
 
@@ -76,10 +75,7 @@ async def test_refused_commands_are_named_and_the_rest_is_reported(own_queue: Li
 
 
 async def test_a_server_that_is_away_is_unavailable() -> None:
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
-    async with connect(f"redis://127.0.0.1:{port}/0", retry_s=0.1) as store:
+    async with connect(f"redis://127.0.0.1:{free_port()}/0", retry_s=0.1) as store:
         with pytest.raises(StoreUnavailable):
             await store.servers()
 

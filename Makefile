@@ -22,15 +22,17 @@ PRODUCT := api auth cli console control engine static templates worker
 PUBLIC_TESTS := $(addprefix tests/,api auth cli console control engine examples releases security worker)
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
+OLDER_REDIS_PY := redis-py5 redis-py6 redis-py7 redis-py8.1
 # What the tests with the mark `system` need, by the names in .ci/ensure.
 PROGRAMS := compose control-plane crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis sentry2 shell-tools traefik
+PROGRAMS += $(OLDER_REDIS_PY)
 export UV_NO_PROGRESS := 1
 # Tests start hundreds of processes. Without compiled modules each takes three times as long to start.
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: help run test test-slow test-system test-all test-pythons test-kubernetes test-newest test-oldest check e2e docs
 .PHONY: test-previous screenshots bench bench-peers proto lock build images clean browser programs
-.PHONY: matrix matrix-redis matrix-secure matrix-cluster matrix-soak matrix-images
+.PHONY: matrix matrix-redis matrix-redis-py matrix-secure matrix-cluster matrix-soak matrix-images
 # The groups of tests would take the cores from each other.
 .NOTPARALLEL:
 
@@ -92,12 +94,16 @@ bench: .venv/.installed-dev ## measure this machine; results land in bench/resul
 bench-peers: .venv/.installed-dev .venv/peers/.installed ## compare with BullMQ, Celery, DBOS and eight other queues (needs Node.js and Postgres; ARGS=--help)
 	$(BIN)/python -m bench.peers $(ARGS)
 
-matrix: matrix-redis matrix-secure matrix-cluster matrix-soak matrix-images ## the long run before a release; its parts follow
+matrix: matrix-redis matrix-redis-py matrix-secure matrix-cluster matrix-soak matrix-images ## the long run before a release; its parts follow
 
 matrix-redis: export LEASEFORGE_TEST_SERVER = redis
 matrix-redis: browser programs ## all tests on Debian's redis-server, also the soak tests
 	@.ci/ensure caddy
 	$(BIN)/pytest $(call parallel,$(PROCESSES)) $(addprefix --ignore ,$(IMAGE_TESTS))
+
+matrix-redis-py: programs ## failovers, renewed certificates and error texts with each major version of redis-py, and 8.1
+	$(BIN)/pytest -s tests/cluster/redis_py
+	for name in $(OLDER_REDIS_PY); do PYTHONPATH="$(CURDIR)/.venv/$$name" $(BIN)/pytest -s tests/cluster/redis_py || exit; done
 
 matrix-secure: export LEASEFORGE_TEST_SERVER = secure
 matrix-secure: browser programs ## the functional tests with TLS and the shipped Redis users

@@ -25,7 +25,7 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 OLDER_REDIS_PY := redis-py5 redis-py6 redis-py7 redis-py8.1
 # What the tests with the mark `system` need, by the names in .ci/ensure.
 PROGRAMS := compose control-plane crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis sentry2 shell-tools traefik
-PROGRAMS += $(OLDER_REDIS_PY)
+PROGRAMS += $(OLDER_REDIS_PY) django-celery-beat2.3
 export UV_NO_PROGRESS := 1
 # Tests start hundreds of processes. Without compiled modules each takes three times as long to start.
 export PYTHONDONTWRITEBYTECODE :=

@@ -6,13 +6,13 @@ from leaseforge import Client
 from leaseforge.celery.exceptions import TaskRevokedError
 from leaseforge.client.default import redirect_to
 from tests.releases.celery_app import ARGUMENTS, app
-from tests.releases.dumps import RELEASES
+from tests.releases.dumps import RELEASES, as_cases
 from tests.support.leaseforge_processes import start_worker
 
 WITH_CELERY = [release for release in RELEASES if "celery-waiting" in release.facts["jobs"]]
 
 
-@pytest.mark.parametrize("release", WITH_CELERY, ids=lambda release: release.commit)
+@pytest.mark.parametrize("release", as_cases(WITH_CELERY))
 def test_stored_celery_jobs_continue(release, redis_url, processes):
     release.load(redis_url)
 

@@ -17,7 +17,7 @@ from leaseforge_control.alerts.model import AlertRule
 from leaseforge_control.alerts.sender import AlertSender
 from leaseforge_control.alerts.store import list_rules
 from tests.cluster.topologies import running_databases
-from tests.releases.dumps import RELEASES, Release
+from tests.releases.dumps import RELEASES, Release, as_cases
 from tests.support import eventually_sync
 from tests.support.audit import audit_all
 from tests.support.index_audit import audit_index
@@ -52,7 +52,7 @@ class Upgraded:
         return self.http.get(f"/api/jobs/{self.facts['jobs'][name]}").json()
 
 
-@pytest.fixture(scope="module", params=RELEASES, ids=lambda release: release.commit)
+@pytest.fixture(scope="module", params=as_cases(RELEASES))
 def upgraded(request, fork_server, tmp_path_factory) -> Iterator[Upgraded]:
     release: Release = request.param
     facts, folder = release.facts, tmp_path_factory.mktemp(release.commit)

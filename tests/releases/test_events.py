@@ -3,13 +3,13 @@
 import pytest
 
 from leaseforge import Client
-from tests.releases.dumps import RELEASES
+from tests.releases.dumps import RELEASES, as_cases
 from tests.support.leaseforge_processes import start_worker
 
 WITH_EVENTS = [release for release in RELEASES if "event-1" in release.facts["jobs"]]
 
 
-@pytest.mark.parametrize("release", WITH_EVENTS, ids=lambda release: release.commit)
+@pytest.mark.parametrize("release", as_cases(WITH_EVENTS))
 def test_stored_lines_parts_and_debts_continue(release, redis_url, processes):
     release.load(redis_url)
     jobs = release.facts["jobs"]

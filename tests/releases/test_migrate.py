@@ -22,7 +22,7 @@ from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import config_home, run  # noqa: F401
 from tests.cluster.redis_cluster import running_cluster
 from tests.engine.features.journal.conftest import execute
-from tests.releases.dumps import AGE_S, RELEASES, Release, read_keys
+from tests.releases.dumps import AGE_S, RELEASES, Release, as_cases, read_keys
 from tests.support.leaseforge_processes import ROOT
 from tests.support.raw_client import raw_client
 from tests.support.secure_redis import secure_url
@@ -109,6 +109,7 @@ def test_a_migration_that_never_gets_further_than_one_more_call_has_the_same_res
     assert content(redis_url) == expected
 
 
+@pytest.mark.slow
 def test_a_second_migration_at_the_same_time_does_no_harm(expected, redis_url):
     FIRST.load(redis_url, shift_s=SHIFT_S)
 
@@ -118,6 +119,7 @@ def test_a_second_migration_at_the_same_time_does_no_harm(expected, redis_url):
 
 
 @pytest.mark.one_server
+@pytest.mark.slow
 def test_only_the_redis_user_for_migrations_starts_one(expected, cli, redis_url, monkeypatch):
     FIRST.load(redis_url, shift_s=SHIFT_S)
     before = content(redis_url)
@@ -137,7 +139,7 @@ def test_only_the_redis_user_for_migrations_starts_one(expected, cli, redis_url,
     assert content(redis_url) == expected
 
 
-@pytest.mark.parametrize("release", OLD, ids=lambda release: release.commit)
+@pytest.mark.parametrize("release", as_cases(OLD))
 def test_programs_name_the_command_and_a_dry_run_changes_nothing(release, cli, redis_url):
     release.load(redis_url)
     before = content(redis_url)
@@ -151,7 +153,7 @@ def test_programs_name_the_command_and_a_dry_run_changes_nothing(release, cli, r
     assert (dry_run.code, content(redis_url)) == (0, before)
 
 
-@pytest.mark.parametrize("release", OLD, ids=lambda release: release.commit)
+@pytest.mark.parametrize("release", as_cases(OLD))
 def test_recent_heartbeats_stop_the_migration(release, cli, redis_url):
     release.load(redis_url, shift_s=int(time.time()) + AGE_S - release.facts["saved_at"])
     before = content(redis_url)
@@ -188,6 +190,7 @@ def test_a_terminal_is_asked(cli, redis_url, monkeypatch, answer, options, layou
 
 
 @pytest.mark.parametrize("layout", [b"2", b"7", b"7-migrating", b"01", b"\xff"])
+@pytest.mark.slow
 def test_newer_and_unknown_layouts_are_refused_and_stay(cli, redis_url, layout):
     FIRST.load(redis_url)
     with raw_client(redis_url) as client:
@@ -201,7 +204,9 @@ def test_newer_and_unknown_layouts_are_refused_and_stay(cli, redis_url, layout):
     assert content(redis_url) == before
 
 
-@pytest.mark.parametrize("release", [None, Release("f5f4e919")], ids=["empty", "current"])
+@pytest.mark.parametrize(
+    "release", [None, pytest.param(Release("f5f4e919"), marks=pytest.mark.slow)], ids=["empty", "current"]
+)
 def test_current_data_stays_even_while_processes_run(cli, redis_url, release):
     if release:
         release.load(redis_url, shift_s=int(time.time()) + AGE_S - release.facts["saved_at"])
@@ -211,6 +216,7 @@ def test_current_data_stays_even_while_processes_run(cli, redis_url, release):
     assert content(redis_url) == before
 
 
+@pytest.mark.slow
 def test_an_account_in_both_layouts_is_not_overwritten(cli, redis_url):
     FIRST.load(redis_url)
     with raw_client(redis_url) as client:

@@ -9,7 +9,7 @@ import pytest
 
 from leaseforge import Client
 from tests.cluster.topologies import running_databases
-from tests.releases.dumps import RELEASES
+from tests.releases.dumps import RELEASES, as_cases
 from tests.support import eventually_sync
 from tests.support.leaseforge_processes import start_worker
 from tests.support.processes import ProcessGroup
@@ -33,7 +33,7 @@ class Continued:
         return self.client.job(self.facts["jobs"][name]).state
 
 
-@pytest.fixture(scope="module", params=WITH_STEPS, ids=lambda release: release.commit)
+@pytest.fixture(scope="module", params=as_cases(WITH_STEPS))
 def continued(request, fork_server, tmp_path_factory) -> Iterator[Continued]:
     facts, folder = request.param.facts, tmp_path_factory.mktemp(request.param.commit)
     jobs = facts["jobs"]

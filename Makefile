@@ -1,14 +1,15 @@
 # Every command of this repository; CI calls the same ones. `make help` lists them.
-# `run` installs the locked runtime packages only; everything else installs the locked developer packages.
+# `run` and `test` install only the locked packages that they need; everything else installs all developer packages.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
 BIN := .venv/bin
-# Three files at a time on two cores: much of a test's time is waiting for servers to start and leases to end. Browsers
+# One file more than cores at a time: much of a test's time is waiting for servers to start and leases to end. Browsers
 # wait less. Files keep their order: the long ones are not at the end, where one would run alone.
-PROCESSES ?= 3
-BROWSERS ?= 2
+CORES := $(shell .ci/cores)
+PROCESSES ?= $(shell expr $(CORES) + 1)
+BROWSERS ?= $(CORES)
 # These groups wait most, for failovers and system programs.
-test-slow test-system: PROCESSES = 4
+test-slow test-system: PROCESSES = $(shell expr $(CORES) + 2)
 # Each test is in one of these groups, or has the mark `soak`.
 QUICK := not slow and not system
 SLOW := slow and not system
@@ -27,7 +28,7 @@ OLDER_REDIS_PY := redis-py5 redis-py6 redis-py7 redis-py8.1
 PROGRAMS := compose control-plane crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis sentry2 shell-tools traefik
 PROGRAMS += $(OLDER_REDIS_PY) django-celery-beat2.3
 export UV_NO_PROGRESS := 1
-# Tests start hundreds of processes. Without compiled modules each takes three times as long to start.
+# Modules are compiled at their first import. If Python may not keep them, each start takes three times as long.
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: help run test test-slow test-system test-all test-pythons test-kubernetes test-newest test-oldest check e2e docs
@@ -42,7 +43,7 @@ help: ## list the commands
 run: .venv/.installed-run ## start everything: Redis-compatible server, API and console, a worker, a small demo load
 	@exec $(BIN)/leaseforge dev
 
-test: .venv/.installed-dev browser ## run the quick tests; they need only Python and a browser
+test: .venv/.installed-test browser ## run the quick tests; they need only Python and a browser
 	$(call pytest,$(PROCESSES),$(QUICK))
 	$(call pytest,$(BROWSERS),$(QUICK),e2e)
 	@echo "The slow tests and those with Postgres, nginx and other system programs are separate groups: make test-all"
@@ -163,7 +164,7 @@ clean: ## remove what tools made (the data of `make run` in .leaseforge stays)
 programs: .venv/.installed-dev ## install the system programs of `make test-all`, from Debian and conda-forge
 	@.ci/ensure $(PROGRAMS)
 
-browser: .venv/.installed-dev
+browser: .venv/.installed-test
 	@.ci/ensure browser
 
 .venv/peers/.installed: $(wildcard bench/peers/*.txt) bench/peers/package.json | .venv/.installed-dev
@@ -175,9 +176,9 @@ browser: .venv/.installed-dev
 	npm install --silent --prefix $(@D)
 	@touch $@
 
-.venv/uv/.installed:
+.venv/uv/.installed: deploy/locks/installer.lock
 	$${PYTHON:-python3} -m venv $(@D)
-	$(@D)/bin/pip install --quiet 'uv>=0.13,<0.14'
+	$(@D)/bin/pip install --quiet --require-hashes --requirement $<
 	@touch $@
 
 .PRECIOUS: .venv/python%/.installed
@@ -191,10 +192,15 @@ browser: .venv/.installed-dev
 	$(@D)/bin/pip install --quiet --require-hashes --requirement $<
 	@touch $@
 
+# Each of these three locks includes the one before it, with the same versions.
 .venv/.installed-run: deploy/locks/run.lock pyproject.toml
 	@.ci/install $<
 	@touch $@
 
-.venv/.installed-dev: deploy/locks/dev.lock pyproject.toml
+.venv/.installed-test: deploy/locks/test.lock pyproject.toml
 	@.ci/install $<
 	@touch $@ .venv/.installed-run
+
+.venv/.installed-dev: deploy/locks/dev.lock pyproject.toml
+	@.ci/install $<
+	@touch $@ .venv/.installed-test .venv/.installed-run

@@ -86,6 +86,8 @@ def _no_settings_from_outside() -> Iterator[None]:
         for name in list(os.environ):
             if name.startswith(("LEASEFORGE_", "OTEL_")) and not name.startswith("LEASEFORGE_TEST_"):
                 patch.delenv(name)
+        # Each child process would compile all its modules again.
+        patch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
         yield
 
 

@@ -1,7 +1,10 @@
-"""The Makefile names tests that exist, also in the targets that CI does not run."""
+"""The Makefile uses the cores that it finds, and names tests that exist, also in targets that CI does not run."""
 
+import os
 import re
 import subprocess
+
+import pytest
 
 from tests.support.docs import ROOT
 
@@ -14,3 +17,23 @@ def test_every_target_names_tests_that_exist():
 
     assert "tests/engine/client" in paths
     assert [path for path in paths if not any(ROOT.glob(path))] == []
+
+
+@pytest.mark.parametrize(("cores", "processes"), [(1, ["2", "1"]), (2, ["3", "2"]), (8, ["9", "8"])])
+def test_the_quick_tests_use_all_cores_and_only_their_own_lock(cores, processes):
+    command = ["make", "--dry-run", "--always-make", "test", f"CORES={cores}"]
+    # An outer make passes its own variables on.
+    env = {"PATH": os.environ["PATH"]}
+
+    commands = subprocess.run(command, cwd=ROOT, env=env, capture_output=True, text=True, check=True).stdout
+
+    assert re.findall(r" -n (\d+)", commands) == processes
+    assert re.findall(r"\w+\.lock", commands) == ["test.lock"]
+
+
+@pytest.mark.linux
+def test_only_the_cores_that_a_process_may_use_are_counted():
+    core = min(os.sched_getaffinity(0))
+    command = ["env", "OMP_NUM_THREADS=4", "taskset", "--cpu-list", str(core), ROOT / ".ci/cores"]
+
+    assert subprocess.check_output(command, text=True) == "1\n"

@@ -96,9 +96,7 @@ def scripts(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     run(sys.executable, "-m", "venv", "--without-pip", environment)
     python = environment / "bin" / "python"
     with_pip = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", python)
-    pip: tuple[str | Path, ...] = (*with_pip, "install", "--quiet", "--no-compile")
-    if uv := shutil.which("uv"):
-        pip = (uv, "pip", "install", "--quiet", "--python", python)
+    pip = (*with_pip, "install", "--quiet", "--no-compile")
     if os.environ.get("LEASEFORGE_TEST_PACKAGES") == "newest":
         run(*pip, f"{wheel}[all]")
         print(run(*with_pip, "freeze"))

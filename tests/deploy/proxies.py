@@ -72,7 +72,9 @@ def wait_for(process: Process, port: int, plain: int, ca_file: Path) -> None:
     eventually_sync(serves, within_s=60)
 
 
-def certificate(folder: Path, signed_by: tuple[Path, Path] | None = None) -> tuple[Path, Path]:
+def certificate(
+    folder: Path, signed_by: tuple[Path, Path] | None = None, *, is_expired: bool = False
+) -> tuple[Path, Path]:
     """A certificate for this machine's own names, good for a day, and its key. `signed_by` is an earlier result."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = issuer = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "localhost")])
@@ -80,7 +82,7 @@ def certificate(folder: Path, signed_by: tuple[Path, Path] | None = None) -> tup
     if signed_by:
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "server")])
         issuer_key = serialization.load_pem_private_key(signed_by[1].read_bytes(), None)
-    now = datetime.datetime.now(datetime.UTC)
+    now = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=2 if is_expired else 0)
     names = [x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
     made = (
         x509.CertificateBuilder()

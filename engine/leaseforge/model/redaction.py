@@ -2,7 +2,7 @@
 
 import re
 import string
-from collections.abc import Mapping, MutableMapping
+from collections.abc import Callable, Mapping, MutableMapping
 from functools import lru_cache
 from typing import Any
 
@@ -143,6 +143,20 @@ def redacted_text(text: str) -> str:
 
 _redacted_short_text = lru_cache(512)(redacted_text)
 """Cached, because most fields repeat from line to line."""
+
+
+def mask_error(error: Exception, kinds: tuple[type[Exception], ...], mask: Callable[[str], str]) -> None:
+    """Changes the messages of a library's exception and of its causes, which tracebacks show too.
+
+    Only exceptions of these `kinds` change, because the chain can end in one that the caller is handling.
+    """
+    seen: set[int] = set()
+    current: BaseException | None = error
+    while current is not None and id(current) not in seen:
+        seen.add(id(current))
+        if isinstance(current, kinds):
+            current.args = tuple(mask(arg) if isinstance(arg, str) else arg for arg in current.args)
+        current = current.__cause__ or current.__context__
 
 
 def redact_and_cut(text: str, max_bytes: int, *, keep_end: bool = False) -> str:

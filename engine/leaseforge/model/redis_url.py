@@ -116,6 +116,8 @@ def parse_redis_url(url: str) -> RedisUrl:
     service = path.strip("/") if kind == "sentinel" else ""
     if kind == "sentinel" and not service:
         raise _bad("needs the name of the service as its path, such as sentinel://host:26379/mymaster")
+    if "password=" in path:  # errors and logs show the path
+        raise _bad("needs a ? before its options")
     db_text = query.get("db", path.strip("/") if kind != "sentinel" and not is_unix else "") or "0"
     if not db_text.isdecimal() or int(db_text) > 1_000_000:
         raise _bad("needs a number as its database")
@@ -190,7 +192,10 @@ def _parse_query(text: str, kind: str) -> dict[str, str]:
     query = {name.removeprefix("ssl_"): value for name, value in parse_qsl(text.replace("+", "%2B"))}
     known = ("db", "protocol", "allow_plaintext", *_TLS_OPTIONS, *(_SENTINEL_OPTIONS if kind == "sentinel" else ()))
     if unknown := query.keys() - known:
-        raise _bad(f"has unknown options: {', '.join(sorted(unknown))}. The options are {', '.join(known)}")
+        names = ", ".join(sorted(unknown))
+        if "sentinel_password" in query:  # a name may be the rest of the password
+            names = "check their spelling, and write & in a password as %26"
+        raise _bad(f"has unknown options: {names}. The options are {', '.join(known)}")
     return query
 
 

@@ -15,6 +15,7 @@ from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store.base_store import BaseStore
 from leaseforge.store.call import PIPELINE_CALLS, Call, GroupByServer, Pipeline, Plan, PlanItem, Replicated, Watch
 from leaseforge.store.connections import ASYNCIO, IS_REDIS_PY_RECENT, Client, open_client, with_sentinels
+from leaseforge.store.error_text import hide_passwords
 from leaseforge.store.kept_connection import KeptConnections
 from leaseforge.store.replies import is_wrong_type, read_confirmed, split_replicated, wrong_type_error
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, suggests_failover, to_store_error
@@ -98,6 +99,7 @@ class Store(BaseStore):
             async with asyncio.timeout(timeout_s + self.timeout_s):
                 popped = await sender.execute_command("BLPOP", *names, timeout_s)
         except CLIENT_ERRORS as error:
+            hide_passwords(error, self.address)
             if isinstance(error, TimeoutError):
                 await self._refresh_slots(self._waiting, queue_key(queues[0], "wake"))
             elif suggests_failover(error):
@@ -278,6 +280,7 @@ class Store(BaseStore):
             try:
                 return await send(item)
             except CLIENT_ERRORS as error:
+                hide_passwords(error, self.address)
                 if suggests_failover(error):
                     await self._reconnect()
                 retries = retries or Retries(self.retry_s, started_at)
@@ -310,6 +313,9 @@ class Store(BaseStore):
                     yield
             except TimeoutError:
                 await self._reset_after_timeout(key)
+                raise
+            except CLIENT_ERRORS as error:
+                hide_passwords(error, self.address)
                 raise
 
     async def _reset_after_timeout(self, key: str | None) -> None:

@@ -1,22 +1,23 @@
 """Opens redis-py clients for a single server, Sentinel or Cluster. They never retry: the stores do."""
 
+import ssl
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Any
+from pathlib import Path
+from typing import Any, ClassVar
 
 import hiredis
 import redis
 import redis.asyncio
 import redis.asyncio.retry
-import redis.asyncio.sentinel
 import redis.cluster
 import redis.retry
-import redis.sentinel
 from redis.backoff import NoBackoff
 
 from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.model.redis_url import RedisUrl
+from leaseforge.store.sentinels import AsyncSentinels, SyncSentinels
 
 Client = Any
 """redis-py's clients for one server and for a cluster have no common base class."""
@@ -38,54 +39,72 @@ class ClientClasses:
     node: Callable[..., Any]
     sentinel: Callable[..., Any]
     retry: Callable[..., Any]
-    packs_slowly: bool = False
-    """True if its connections encode each argument in Python, which is slow for scripts with hundreds of them."""
+    is_asyncio: bool = False
 
 
 ASYNCIO = ClientClasses(
     redis.asyncio.Redis,
     redis.asyncio.RedisCluster,
     redis.asyncio.cluster.ClusterNode,
-    redis.asyncio.sentinel.Sentinel,
+    AsyncSentinels,
     redis.asyncio.retry.Retry,
-    packs_slowly=True,
+    is_asyncio=True,
 )
 BLOCKING = ClientClasses(
     redis.Redis,
     redis.cluster.RedisCluster,
     redis.cluster.ClusterNode,
-    redis.sentinel.Sentinel,
+    SyncSentinels,
     redis.retry.Retry,
 )
 
 
 def open_client(classes: ClientClasses, address: RedisUrl, *, timeout_s: float | None, connections: int) -> Client:
     """Creates a client that connects on first use. `timeout_s` None means no limit for a reply."""
-    options = _known_options(address.connection_options()) | {
+    client = _create_client(classes, address, timeout_s, connections)
+    if classes.is_asyncio and address.kind == "cluster":
+        options = client.get_connection_kwargs()  # for the nodes that it will find
+        options["connection_class"] = _with_tls_reload(options["connection_class"])
+        for node in client.startup_nodes:
+            node.connection_class = options["connection_class"]
+    elif classes.is_asyncio:
+        for part in with_sentinels(client):
+            pool = part.connection_pool
+            pool.connection_class = _with_mixin(_PackedInC, _with_tls_reload(pool.connection_class))
+    return client
+
+
+def _create_client(classes: ClientClasses, address: RedisUrl, timeout_s: float | None, connections: int) -> Client:
+    shared = {"retry": classes.retry(NoBackoff(), 0), **_DRIVER}
+    options = _adapt_options(address.connection_options()) | {
         "socket_timeout": timeout_s,
         "socket_connect_timeout": timeout_s or 5.0,
-        "retry": classes.retry(NoBackoff(), 0),
         "max_connections": connections,
-        **_DRIVER,
+        **shared,
     }
     if address.kind == "cluster":
         nodes = [classes.node(host, port) for host, port in address.hosts]
         return classes.cluster(startup_nodes=nodes, **options)
     if address.kind == "sentinel":
-        sentinel_options = {**_SENTINEL_TIMEOUTS, **_known_options(address.sentinel_options()), **_DRIVER}
+        sentinel_options = {**_SENTINEL_TIMEOUTS, **_adapt_options(address.sentinel_options()), **shared}
         sentinel = classes.sentinel(list(address.hosts), sentinel_kwargs=sentinel_options, **options)
-        return _pack_in_c(classes, sentinel.master_for(address.service))
+        return sentinel.master_for(address.service)
     if address.path is not None:
         if (7, 0) <= redis.VERSION[:2] < (8, 1):
             options["protocol"] = 2  # with RESP3 these versions ask for maintenance notifications, which need a host
-        return _pack_in_c(classes, classes.single(unix_socket_path=address.path, **options))
+        return classes.single(unix_socket_path=address.path, **options)
     host, port = address.hosts[0]
-    return _pack_in_c(classes, classes.single(host=host, port=port, **options))
+    return classes.single(host=host, port=port, **options)
 
 
-def _known_options(options: dict[str, Any]) -> dict[str, Any]:
+def _adapt_options(options: dict[str, Any]) -> dict[str, Any]:
+    """Makes the TLS options work with a redis-py before 7."""
     if redis.VERSION[:1] < (7,):
         options.pop("ssl_exclude_verify_flags", None)
+        if "ssl_certfile" in options:
+            options.setdefault("ssl_keyfile", options["ssl_certfile"])  # or asyncio connections send no certificate
+        if options.get("ssl_cert_reqs") == "none":
+            options["ssl_check_hostname"] = False  # or version 5 cannot create its TLS context
     return options
 
 
@@ -104,16 +123,11 @@ def with_sentinels(client: Client) -> list[Client]:
     return [client, *(manager.sentinels if manager else ())]
 
 
-def _pack_in_c(classes: ClientClasses, client: Client) -> Client:
-    """Makes the connections of a client pack commands in C where redis-py does it in Python."""
-    if classes.packs_slowly:
-        pool = client.connection_pool
-        pool.connection_class = _with_c_packing(pool.connection_class)
-    return client
-
-
 class _PackedInC:
-    """Mixin for redis-py's connection classes. Arguments must be str, bytes or int."""
+    """Mixin for asyncio connections, which encode each argument in Python. That is slow for hundreds of them.
+
+    Arguments must be str, bytes or int.
+    """
 
     def pack_command(self, *args: Any) -> list[bytes]:
         name, *rest = args
@@ -122,6 +136,40 @@ class _PackedInC:
         return [hiredis.pack_command(args)]
 
 
+class _ReloadingTls:
+    """Mixin for asyncio connections, which keep their first TLS context and so never read a renewed certificate.
+
+    redis-py has no public method that runs before every connect. tests/cluster/redis_py tries each version.
+    """
+
+    ssl_context: Any
+    _contexts: ClassVar[dict[object, tuple[object, ssl.SSLContext]]] = {}
+    """For each set of options: the versions of its files, and their context. Creating one blocks the event loop."""
+
+    async def _connect(self) -> None:
+        tls = self.ssl_context
+        paths = (tls.certfile, tls.keyfile, tls.ca_certs, ssl.get_default_verify_paths().cafile)
+        options, versions = (paths, tls.cert_reqs, tls.check_hostname), [_read_version(path) for path in paths if path]
+        loaded_versions, tls.context = self._contexts.get(options, (None, None))
+        if loaded_versions != versions:
+            tls.context = None
+            self._contexts[options] = versions, tls.get()  # before the short timeout of a Sentinel starts
+        await super()._connect()  # type: ignore[misc]
+
+
+def _read_version(path: str) -> tuple[int, int, int] | None:
+    try:
+        stat = Path(path).stat()
+    except OSError:
+        return None
+    return stat.st_ino, stat.st_ctime_ns, stat.st_size
+
+
+def _with_tls_reload(connection_class: type) -> type:
+    has_tls = issubclass(connection_class, redis.asyncio.SSLConnection)
+    return _with_mixin(_ReloadingTls, connection_class) if has_tls else connection_class
+
+
 @lru_cache
-def _with_c_packing(connection_class: type) -> type:
-    return type(f"{connection_class.__name__}PackedInC", (_PackedInC, connection_class), {})
+def _with_mixin(mixin: type, connection_class: type) -> type:
+    return type(f"{connection_class.__name__}{mixin.__name__}", (mixin, connection_class), {})

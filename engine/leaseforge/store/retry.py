@@ -16,6 +16,7 @@ from leaseforge.model.errors import (
     StoreUnavailable,
 )
 from leaseforge.model.retry_delays import RetryDelays
+from leaseforge.store.error_text import describe_error
 
 RETRYABLE_PREFIXES = (
     "LOADING",
@@ -88,6 +89,9 @@ _PERMISSION_ADVICE = (
 _CERTIFICATE_ADVICE = {
     "mismatch": "Its certificate is for another host. Use the host name in the certificate. If a cluster or "
     "Sentinel announces IP addresses, as Azure does, add check_hostname=false to the URL",
+    "certificate expired": "The client certificate has expired. Renew the files in certfile and keyfile",
+    "unknown ca": "It does not trust the authority of the client certificate. Check certfile, and its tls-ca-cert-file",
+    "key_values_mismatch": "The key in keyfile does not belong to the certificate in certfile",
     "has expired": "Its certificate has expired. Renew it, and check the clock of this machine",
     **dict.fromkeys(
         ("key identifier", "key usage", "not marked critical"),
@@ -98,7 +102,8 @@ _CERTIFICATE_ADVICE = {
     "authority to the URL. If the provider offers none, as on Heroku, add cert_reqs=none, which accepts any server",
     "certificate required": "It requires a client certificate. Add certfile=FILE and keyfile=FILE to the URL",
 }
-_UNREADABLE_FILE = re.compile(r"no_certificate_or_crl_found|pem lib|:\d+\. no such file")
+_TLS_ERROR = re.compile(r"\[ssl|\[x509|tls alert")
+_UNREADABLE_FILE = re.compile(r"no_certificate_or_crl_found|pem lib|:(\d+\.)? no such file")
 # The words of Redis 7.0, and those of later versions.
 _SCRIPT_DENIED = re.compile("The user executing the script can't|ACL failure in script")
 
@@ -108,7 +113,7 @@ def advise_on_certificate(error: Exception) -> str | None:
     text = str(error).lower()
     if _UNREADABLE_FILE.search(text):
         return "Check that the files in ca_certs, certfile and keyfile exist, and are PEM files in UTF-8"
-    if "[ssl" not in text:
+    if not _TLS_ERROR.search(text):
         return None
     return next((advice for cause, advice in _CERTIFICATE_ADVICE.items() if cause in text), None)
 
@@ -118,13 +123,8 @@ def is_connection_limit(error: Exception) -> bool:
     return "max number of clients" in str(error)
 
 
-def _without_errno(error: Exception) -> str:
-    """Turns "Error 111 connecting to host:6379. Connection refused." into words. The number differs by system."""
-    return re.sub(r"^Error -?\d+ connecting to", "cannot connect to", str(error))
-
-
 def to_store_error(error: Exception) -> LeaseforgeError:
-    """Converts an error of redis-py to one of ours. The text never contains keys, arguments or credentials."""
+    """Converts an error of redis-py to one of ours. The stores call `hide_passwords` first."""
     if isinstance(error, faults.AuthenticationError):
         return StoreAccessDenied(f"Redis refuses our credentials: check the user and the password in the URL. {error}")
     if isinstance(error, faults.NoPermissionError):
@@ -147,9 +147,9 @@ def to_store_error(error: Exception) -> LeaseforgeError:
     if is_connection_limit(error):
         return StoreUnavailable(f"Redis has no connection left ({error}): {CONNECTION_LIMIT_ADVICE}")
     if advice := advise_on_certificate(error):
-        return StoreUnavailable(f"Redis is not available: {error}. {advice}")
+        return StoreUnavailable(f"Redis is not available: {describe_error(error).removesuffix('.')}. {advice}")
     if is_retryable(error):
-        return StoreUnavailable(f"Redis is not available: {_without_errno(error) or 'no answer in time'}")
+        return StoreUnavailable(f"Redis is not available: {describe_error(error)}")
     if _SCRIPT_DENIED.search(str(error)):
         return ScriptFault(f"{_PERMISSION_ADVICE}. {error}")
     return ScriptFault(str(error))

@@ -13,6 +13,7 @@ from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store.base_store import BaseStore
 from leaseforge.store.call import PIPELINE_CALLS, Call, GroupByServer, Pipeline, Plan, PlanItem, Replicated, Watch
 from leaseforge.store.connections import BLOCKING, IS_REDIS_PY_RECENT, Client, open_client, with_sentinels
+from leaseforge.store.error_text import hide_passwords
 from leaseforge.store.kept_connection import SyncKeptConnection
 from leaseforge.store.replies import is_wrong_type, read_confirmed, split_replicated, wrong_type_error
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, suggests_failover, to_store_error
@@ -108,7 +109,7 @@ class SyncStore(BaseStore):
         if isinstance(item, Watch):
             return self._watch(item)
         if isinstance(item, GroupByServer):
-            return self._group_by_server(self._client, item.queues)
+            return self._once(lambda: self._group_by_server(self._client, item.queues))
         time.sleep(item.seconds)
         return None
 
@@ -180,6 +181,7 @@ class SyncStore(BaseStore):
             try:
                 return send(item)
             except CLIENT_ERRORS as error:
+                hide_passwords(error, self.address)
                 if suggests_failover(error):
                     self._reconnect()
                 retries = retries or Retries(self.retry_s, started_at)
@@ -242,6 +244,7 @@ class SyncStore(BaseStore):
         try:
             return command()
         except CLIENT_ERRORS as error:
+            hide_passwords(error, self.address)
             if suggests_failover(error):
                 self._reconnect()
             raise to_store_error(error) from error

@@ -9,6 +9,7 @@ import redis.exceptions as faults
 
 from leaseforge.model.redis_url import RedisUrl
 from leaseforge.store.async_store import Store
+from leaseforge.store.error_text import describe_reason
 from leaseforge.store.retry import CLIENT_ERRORS, CONNECTION_LIMIT_ADVICE, is_connection_limit
 from leaseforge.store.server_check import Finding
 
@@ -50,7 +51,7 @@ async def check_sentinels(address: RedisUrl) -> Finding:
         if isinstance(reply, faults.NoPermissionError):
             fix = "give the Sentinel user +sentinel|ckquorum"
         if isinstance(reply, Exception):
-            detail = f"Sentinel {host}:{port} does not confirm a quorum ({str(reply) or 'no answer in time'})"
+            detail = f"Sentinel {host}:{port} does not confirm a quorum ({describe_reason(reply)})"
             return Finding("sentinels", "warning", detail, fix)
     # A reply begins with "OK 3 usable Sentinels."
     usable = min(int(reply.split()[1]) for reply in replies)

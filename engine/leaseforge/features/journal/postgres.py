@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from leaseforge.features.journal.url import URL_HELP, connect_arguments
 from leaseforge.model.errors import JournalUnavailable
 from leaseforge.model.packages import install_command
+from leaseforge.model.redaction import mask_error, redacted_text
 
 try:
     import asyncpg
@@ -48,7 +49,7 @@ async def connect(dsn: str) -> AsyncIterator[Connection]:
         connection = await _open(dsn, timeout=_CONNECT_S, command_timeout=_COMMAND_S)
         yield connection
     except _ERRORS as error:
-        raise JournalUnavailable(explain(error)) from error
+        raise _to_journal_error(error) from error
     finally:
         if connection is not None:
             connection.terminate()
@@ -106,11 +107,17 @@ class ConnectionPool:
             finally:
                 await self._pool.release(connection)
         except _ERRORS as error:
-            raise JournalUnavailable(explain(error)) from error
+            raise _to_journal_error(error) from error
+
+
+def _to_journal_error(error: Exception) -> JournalUnavailable:
+    # Postgres and asyncpg quote values of the URL. After a wrong separator, a value includes `password=...`.
+    mask_error(error, _ERRORS, redacted_text)
+    return JournalUnavailable(explain(error))
 
 
 def explain(error: Exception) -> str:
-    """Returns what is wrong and what to do. The text never contains the password."""
+    """Returns what is wrong and what to do."""
     match error:
         case asyncpg.UndefinedTableError() | asyncpg.InvalidSchemaNameError():
             return "Postgres has no tables for the journal: run `leaseforge journal migrate`"

@@ -7,6 +7,7 @@ from typing import Any
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from leaseforge.model.errors import JournalUnavailable
+from leaseforge.model.redaction import redacted_text
 from leaseforge.model.typed_text import unquote
 
 URL_HELP = "use postgresql://user:password@host:5432/database, and encode special characters of the password: / is %2F"
@@ -61,7 +62,8 @@ def connect_arguments(dsn: str) -> dict[str, Any]:
             arguments["ssl"] = True
     for name in ("sslrootcert", "sslcert", "sslkey"):
         if options.get("sslmode") in ("require", *_VERIFYING) and name in options and not Path(options[name]).exists():
-            raise JournalUnavailable(f"The file {options[name]} does not exist: correct {name} in the URL of Postgres")
+            path = redacted_text(options[name])  # after a wrong separator, it includes the next options
+            raise JournalUnavailable(f"The file {path} does not exist: correct {name} in the URL of Postgres")
     query = urlencode({name: value for name, value in options.items() if name not in _IGNORED})
     return arguments | {"dsn": f"{address}?{query}" if query else address}
 

@@ -65,7 +65,7 @@ async def test_a_line_that_breaks_is_found_and_replaced(
         assert await all_ended(store, 200, within_s=60) == {"completed": 200}
         if fault != "cut":  # which may fall between two calls
             assert log_lines(worker, "redis_lost")
-        await eventually(lambda: len(log_lines(worker, "redis_lost")) == len(log_lines(worker, "redis_back")))
+        await eventually(lambda: worker.output().rfind("redis_back") >= worker.output().rfind("redis_lost"))
         worker.check_running()
     queue = audit(redis_url, ledger, produced, lease_ms=2000)["default"]
     assert {job.get("failures", "0") for job in queue.records.values()} == {"0"}

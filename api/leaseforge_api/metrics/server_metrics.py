@@ -12,6 +12,7 @@ from leaseforge.model.errors import StoreError
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.observability.metrics import CONTENT_TYPE, gauge, process_metrics, render_metrics
+from leaseforge.observability.outage_throttle import OutageThrottle
 from leaseforge.store.async_store import Store
 from leaseforge_api.metrics.http_metrics import HttpMeters
 from leaseforge_api.metrics.installation import read_installation
@@ -52,6 +53,7 @@ class Scrapes:
         self._meters = meters
         self._reading: asyncio.Task[list[Metric] | None] | None = None
         self._is_degraded = False
+        self._outage = OutageThrottle()
 
     async def page(self) -> bytes:
         """Renders all metrics. Without Redis, the metrics of the installation are missing, not 0."""
@@ -71,8 +73,9 @@ class Scrapes:
             async with asyncio.timeout(PATIENCE_S):
                 installation = await read_installation(self._store)
         except (StoreError, TimeoutError) as error:
-            if not self._is_degraded:
-                log.warning(log_events.METRICS_INCOMPLETE, error=str(error) or f"no answer within {PATIENCE_S:g} s")
+            text = str(error) or f"no answer within {PATIENCE_S:g} s"
+            if self._outage.should_log(text, is_first=not self._is_degraded):
+                log.warning(log_events.METRICS_INCOMPLETE, error=text)
             self._is_degraded = True
             return None
         self._is_degraded = False

@@ -11,10 +11,13 @@ from structlog.testing import capture_logs
 from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.store.async_store import Store, connect
+from leaseforge_api.metrics.server_metrics import Scrapes, ServerMeters
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client, serving
 from tests.api.support import claim_job, report_worker, settle
+from tests.cluster.redis_cluster import running_node
 from tests.support import start_server
+from tests.support.servers import chosen_binary
 
 pytestmark = pytest.mark.slow
 
@@ -192,6 +195,21 @@ async def test_without_redis_metrics_report_what_the_process_knows_itself(cut_of
     [told] = [line for line in logs if line["event"] == "metrics_incomplete"]
     assert "127.0.0.1" in told["error"]
     assert not {name for name in families if name.startswith(("leaseforge_queue", "leaseforge_tasks", "leaseforge_w"))}
+
+
+async def test_scrapes_log_each_new_cause_of_an_outage(tmp_path: Path) -> None:
+    with running_node(tmp_path, chosen_binary(), {}) as node, capture_logs() as logs:
+        async with connect(f"redis://nobody:wrong@127.0.0.1:{node.port}", retry_s=0.0) as store:
+            scrapes = Scrapes(store, ServerMeters())
+            await scrapes.page()
+            await scrapes.page()
+            node.server.stop()
+            await scrapes.page()
+            await scrapes.page()
+
+    first, second = (line["error"] for line in logs if line["event"] == "metrics_incomplete")
+    assert "refuses our credentials" in first
+    assert "Connection refused" in second
 
 
 async def test_without_redis_a_bad_token_is_still_refused(cut_off: Client) -> None:

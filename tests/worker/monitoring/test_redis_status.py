@@ -1,5 +1,6 @@
 """The worker knows from its own calls whether it reaches Redis."""
 
+import pytest
 from structlog.testing import capture_logs
 
 from leaseforge.model.errors import StoreUnavailable
@@ -23,6 +24,37 @@ def test_an_outage_is_logged_once_when_it_begins_and_once_when_it_ends() -> None
 
     assert [(line["event"], line["part"]) for line in logs] == [("redis_lost", "sweep"), ("redis_back", "wait")]
     assert not status.degraded
+
+
+def logged_errors(errors_by_second: list[str]) -> list[tuple[int, str]]:
+    """Each letter is an error. Returns the second and the error of each log line."""
+    clock = Clock()
+    status = RedisStatus(clock)
+    lines = []
+    for second, errors in enumerate(errors_by_second):
+        with capture_logs() as logs:
+            for error in errors:
+                status.failed("sweep", StoreUnavailable(error))
+        lines += [(second, line["error"]) for line in logs]
+        clock.now += 1
+    return lines
+
+
+@pytest.mark.parametrize(
+    ("errors", "lines"),
+    [
+        pytest.param(["a", *["b"] * 600], [(0, "a"), (1, "b")], id="the lasting cause"),
+        pytest.param(["ab", "ba"] * 300, [(0, "a"), (0, "b")], id="two errors at once"),
+        pytest.param(["a", "b", *["a"] * 600], [(0, "a"), (1, "b"), (11, "a")], id="an error returns"),
+        pytest.param(["abcdefg", *["h"] * 600], [*((0, each) for each in "abcdef"), (60, "h")], id="after a burst"),
+    ],
+)
+def test_an_outage_is_logged_again_when_its_error_changes(errors, lines) -> None:
+    assert logged_errors(errors) == lines
+
+
+def test_ten_minutes_of_ever_new_errors_take_15_lines() -> None:
+    assert len(logged_errors([chr(256 + second) for second in range(600)])) == 15
 
 
 def test_a_part_that_stopped_trying_does_not_keep_the_worker_degraded() -> None:

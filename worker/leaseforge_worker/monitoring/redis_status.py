@@ -6,6 +6,7 @@ import time
 import structlog
 
 from leaseforge.observability import log_events
+from leaseforge.observability.outage_throttle import OutageThrottle
 from leaseforge_worker.monitoring.clock import Clock
 
 log = structlog.get_logger()
@@ -18,14 +19,15 @@ class RedisStatus:
     """Tracks whether the worker's loops reach Redis. Safe to use from any thread.
 
     The worker is degraded while one of its parts fails. This ends when Redis answers that part. A part may have nothing
-    to send any more, so it also ends when Redis answers any other part and nothing has failed for `RETRY_S`. Only
-    changes are logged, not every failure.
+    to send any more, so it also ends when Redis answers any other part and nothing has failed for `RETRY_S`. It
+    logs when an outage begins, when its error changes, and when it ends.
     """
 
     def __init__(self, clock: Clock = time.monotonic) -> None:
         self._clock = clock
         self._lock = threading.Lock()
         self._failing: dict[str, float] = {}
+        self._outage = OutageThrottle(clock)
         self._last_contact = self._last_claim = self._last_failure = clock()
 
     @property
@@ -64,8 +66,8 @@ class RedisStatus:
     def failed(self, part: str, error: Exception) -> None:
         """Redis did not answer a part of the worker. That part tries again."""
         with self._lock:
-            first = not self._failing
+            should_log = self._outage.should_log(str(error), is_first=not self._failing)
             self._last_failure = self._clock()
             self._failing.setdefault(part, self._last_failure)
-        if first:
+        if should_log:
             log.warning(log_events.REDIS_LOST, part=part, error=str(error))

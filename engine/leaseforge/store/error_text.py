@@ -15,8 +15,9 @@ _MIN_MASKED_LENGTH = 9
 """A shorter password may be an ordinary word of the text, such as "redis" or "password"."""
 
 _CONNECT_FAILED = re.compile(r"Error (?P<errno>-?\d+) connecting to (?P<address>\S+)\. (?P<reason>.*)")
-_TIMEOUT = re.compile(r"Timeout (connecting|reading|writing)")
-_CLOSED = re.compile(r"Connection closed by server|Connection reset by peer|Connection lost|Broken pipe|EOF occurred")
+_TIMEOUT = re.compile(r"Timeout (connecting|reading|writing)|Timed out closing")
+_CLOSED = re.compile(r"Connection (closed by|reset by peer|lost)|Broken pipe|EOF occurred")
+_HANDSHAKE_CLOSED = re.compile(r"Error (-?\d+ )?connecting to \S+($| .*(reset by peer|EOF occurred))")
 _TLS_ALERT = re.compile(r"\[SSL: \w+\] \w+ alert ([a-z ]*[a-z])")
 _NO_PRIMARY = (redis.sentinel.MasterNotFoundError, redis.asyncio.sentinel.MasterNotFoundError)
 """Their text is ours, and has the reasons of several Sentinels."""
@@ -38,7 +39,7 @@ def hide_passwords(error: Exception, address: RedisUrl) -> None:
 
 def describe_error(error: Exception) -> str:
     """Returns why a call failed, with the server's address if it could not connect."""
-    if failed := _CONNECT_FAILED.match(str(error)):
+    if (failed := _CONNECT_FAILED.match(str(error))) and not _HANDSHAKE_CLOSED.match(str(error)):
         return f"cannot connect to {failed['address']}. {describe_reason(error)}."
     return describe_reason(error)
 
@@ -54,6 +55,8 @@ def describe_reason(error: BaseException) -> str:
         return "no answer in time"
     if alert := _TLS_ALERT.search(text):
         return f"TLS alert from the server: {alert[1]}"
+    if _HANDSHAKE_CLOSED.match(text):
+        return "the server closed the connection in the TLS handshake, as Redis does at maxclients"
     if failed := _CONNECT_FAILED.match(text):
         # asyncio has one text for all errors of the system.
         text = os.strerror(int(failed["errno"])) if "Connect call failed" in text else failed["reason"]

@@ -13,6 +13,8 @@ from leaseforge.store.sync_store import connect_sync
 from tests.engine.store.any_store import open_store
 from tests.support.waiting import free_port
 
+IN_HANDSHAKE = "the server closed the connection in the TLS handshake, as Redis does at maxclients"
+
 
 @pytest.mark.parametrize(
     ("text", "expected"),
@@ -20,6 +22,11 @@ from tests.support.waiting import free_port
         ("", "no answer in time"),
         ("Timeout reading from redis:6379", "no answer in time"),
         ("Timeout connecting to server", "no answer in time"),
+        ("Timed out closing connection after 5.0", "no answer in time"),
+        ("Error connecting to redis:6379", IN_HANDSHAKE),
+        ("Error 104 connecting to redis:6379. Connection reset by peer.", IN_HANDSHAKE),
+        ("Error 8 connecting to redis:6379. [SSL: UNEXPECTED_EOF_WHILE_READING] EOF occurred.", IN_HANDSHAKE),
+        ("Connection closed by the server before write", "the server closed the connection"),
         ("Connection closed by server.", "the server closed the connection"),
         ("Error while reading from redis:6379 : (104, 'Connection reset by peer')", "the server closed the connection"),
         (

@@ -10,7 +10,7 @@ from leaseforge.features.statistics.history import Rate
 from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge.model.queue_limits import LIMIT_BOUNDS
 from leaseforge_api.field_types import HiddenFields, Instant, Reason, instant_or_none, seconds
-from leaseforge_control.diagnosis import Diagnosis, diagnose
+from leaseforge_control.diagnosis import Diagnosis, diagnose, is_in_debt
 from leaseforge_control.live.snapshot import Snapshot
 
 
@@ -63,6 +63,18 @@ class PausedKeyResponse(Struct, frozen=True):
     reason: str | None
 
 
+class DebtResponse(Struct, frozen=True):
+    """No job starts for `seconds`, because the rate has not yet covered a job's cost. Set the rate again to forgive it.
+
+    The other fields are null if a worker before 1.2 started that job.
+    """
+
+    seconds: float
+    job_id: str | None
+    type: str | None
+    cost: int | None
+
+
 class Queue(Struct, frozen=True):
     """A queue with its jobs by state and the wait time of its oldest ready job, null without one.
 
@@ -80,6 +92,7 @@ class Queue(Struct, frozen=True):
     pause_reason: str | None
     paused_keys: list[PausedKeyResponse]
     diagnosis: Diagnosis | None
+    debt: DebtResponse | None
     counts: dict[str, int]
     claimed_ahead: int
     held: int
@@ -168,6 +181,12 @@ def _paused_key(paused: PausedKey) -> PausedKeyResponse:
     return PausedKeyResponse(paused.key, paused.held, until, at, paused.by or None, paused.reason or None)
 
 
+def _debt(info: QueueInfo) -> DebtResponse:
+    if job := info.debt_job:
+        return DebtResponse(info.rate_wait_s, job.id, job.type, job.cost)
+    return DebtResponse(info.rate_wait_s, None, None, None)
+
+
 def queue(info: QueueInfo, rate: Rate, snapshot: Snapshot) -> Queue:
     """Builds the response for a queue."""
     return Queue(
@@ -179,6 +198,7 @@ def queue(info: QueueInfo, rate: Rate, snapshot: Snapshot) -> Queue:
         pause_reason=info.pause_reason or None,
         paused_keys=[_paused_key(each) for each in info.paused_keys],
         diagnosis=diagnose(info, snapshot.workers_of(info.name)),
+        debt=_debt(info) if is_in_debt(info) else None,
         counts={str(state): count for state, count in info.counts.items()},
         claimed_ahead=info.claimed_ahead,
         held=info.held,

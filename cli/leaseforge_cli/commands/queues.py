@@ -121,6 +121,8 @@ def held_keys(name: str, limit: int, as_json: bool) -> None:
     columns: Columns = {field: itemgetter(field) for field in ("key", "held", "running", "limit", "paused")}
     if any(key.get("first_job") for key in page["items"]):
         columns = {**columns, "first job": itemgetter("first_job")}
+    if any(key.get("rate_wait_seconds") for key in page["items"]):
+        columns = {**columns, "next start in": lambda key: duration(key["rate_wait_seconds"])}
     print_page(page, columns, as_json=as_json, noun="keys")
 
 
@@ -255,6 +257,17 @@ def _describe_key(paused: Any) -> str:
     return f"{paused['key']} ({paused['reason']})" if paused.get("reason") else str(paused["key"])
 
 
+def _describe_debt(queue: Any) -> dict[str, str]:
+    if not (debt := queue.get("debt")):
+        return {}
+    rate = queue["limits"]["rate_per_second"]
+    return {
+        "debt": f"the next job starts in {duration(debt['seconds'])}",
+        "caused by": f"{debt['type']} {debt['job_id']}, cost {debt['cost']:,}" if debt["job_id"] else "",
+        "to forgive it": f"leaseforge queues limit {queue['name']} --rate {rate:.15g}",
+    }
+
+
 def _show(queue: Any, *, as_json: bool) -> None:
     if as_json:
         print_json(queue)
@@ -263,6 +276,7 @@ def _show(queue: Any, *, as_json: bool) -> None:
     print_fields(
         {"queue": queue["name"], "paused": queue["paused"]}
         | describe_pause(queue)
+        | _describe_debt(queue)
         | {state: queue["counts"].get(state, 0) for state in COUNTS}
         | ({"held by key limits": queue["held"]} if queue["held"] else {})
         | ({"paused keys": ", ".join(map(_describe_key, queue["paused_keys"]))} if queue.get("paused_keys") else {})

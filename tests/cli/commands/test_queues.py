@@ -138,6 +138,19 @@ def test_a_key_limit_holds_jobs_and_lists_their_key(run: Run, api_store: SyncSto
     assert "held by key limits" in run("queues", "show", "cli.keys").out
 
 
+def test_show_names_a_debt_its_job_and_the_command_that_forgives_it(run: Run, api_store: SyncStore) -> None:
+    run("queues", "limit", "cli.debt", "--rate", "2.5")
+    job = run("enqueue", "ask", "--queue", "cli.debt", "--cost", "4575", "--json").json()
+    api_store.run(exchange_call("cli.debt", run_id="w", number=1, lease_ms=60_000, want=1, settlements=()))
+
+    shown = " ".join(run("queues", "show", "cli.debt").out.split())
+
+    forgive = "queues limit cli.debt --rate 2.5"
+    assert f"starts in 30m caused by ask {job['id']}, cost 4,575 to forgive it leaseforge {forgive} " in shown
+    run(*forgive.split())
+    assert "forgive" not in run("queues", "show", "cli.debt").out
+
+
 def test_ordered_jobs_are_enqueued_and_their_key_names_the_first(run: Run, api_store: SyncStore) -> None:
     enqueue = ("enqueue", "work", "--queue", "cli.ordered", "--ordered")
     first, _ = (run(*enqueue, "--key", "acme", "--cost", "2.5", "--json").json() for _ in range(2))

@@ -3,7 +3,7 @@
 import pytest
 
 from leaseforge.core.queries.held_keys import list_held_keys
-from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.queries.queues import DebtJob, get_queue
 from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.schedules.actions import run_schedule, save_schedule
@@ -37,6 +37,17 @@ def test_next_job_waits_out_the_cost_for_at_most_an_hour(live_queue, limit, cost
 
     assert len(live_queue.claim(5)) == 1
     assert units_to_wait(live_queue) == units
+
+
+def test_queue_names_the_job_that_caused_its_debt_until_the_bucket_changes(live_queue):
+    set_rate(live_queue, "rate", burst=10)
+    _, large, _ = (live_queue.add("ask a model", cost=cost) for cost in (4, 50, 2))
+    live_queue.claim(5)
+
+    assert live_queue.run(get_queue(live_queue.name)).debt_job == DebtJob(large, "ask a model", 50)
+
+    live_queue.raw.hincrby(live_queue.key("meta"), "tokens_at", -1)  # as after a claim of an older worker
+    assert live_queue.run(get_queue(live_queue.name)).debt_job is None
 
 
 def test_claim_ends_with_the_job_that_empties_the_bucket(live_queue):

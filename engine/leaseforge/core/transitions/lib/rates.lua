@@ -19,6 +19,17 @@ local function spend_tokens(bucket, rate, units)
   return math.max(bucket - units, 1 - rate * MAX_DEBT_MS / 1000)
 end
 
+-- Stores the job whose cost a queue's bucket has just paid.
+local function note_debt(K, id, job_type, cost)
+  redis.call('HSET', K.meta, 'debt', table.concat({ NOW_TEXT, id, text(cost_of(cost)), job_type or 'unknown' }, ' '))
+end
+
+-- Returns id, cost and type from `note_debt`, or an empty list if the bucket has changed since.
+local function read_debt(meta)
+  local at, id, cost, job_type = string.match(meta.debt or '', '^(%d+) (%S+) (%d+) (.*)$')
+  return at and at == meta.tokens_at and { id, int_or_zero(cost), job_type } or {}
+end
+
 -- Returns the ms until a queue's bucket has one token.
 local function wait_for_token(bucket, rate)
   return math.max(0, math.ceil((1 - bucket) * 1000 / rate))

@@ -71,3 +71,10 @@ def test_worker_has_one_name_and_estimates_are_rounded() -> None:
     assert [filters.worker_name(name) for name in ("vm-a-18325-6a4bae194e", "mine")] == ["vm-a:18325", "mine"]
     estimates = {0: "0 ms", 0.1234: "120 ms", 0.999: "1 s", 2: "2 s", 59.9: "1 min", 406: "6 min 50 s", 850: "14 min"}
     assert {seconds: filters.about(seconds) for seconds in estimates} == estimates
+
+
+@pytest.mark.parametrize(
+    "pieces", [["shop.charge_card failed."], ["billing.", "tasks.__", "send_", "statement is stuck. See a_b"], [""]]
+)
+def test_only_long_names_are_split_for_wrapping(pieces: list[str]) -> None:
+    assert filters.split_names("".join(pieces)) == pieces

@@ -41,11 +41,11 @@ class Product:
     workers: list[Process] = field(default_factory=list)
     started: int = 0
 
-    def start_worker(self, *, queues: str = "*", release: str = "") -> Process:
+    def start_worker(self, *, queues: str = "*", release: str = "", lease_s: int = 3) -> Process:
         """A worker with the demo tasks; returns once it runs."""
         self.started += 1
         worker = Process(
-            [_LEASEFORGE, "worker", "--demo", "--queues", queues, "--lease", "3", "--drain", "1"],
+            [_LEASEFORGE, "worker", "--demo", "--queues", queues, "--lease", str(lease_s), "--drain", "1"],
             output_file=self.folder / f"worker-{self.started}.log",
             env={
                 "LEASEFORGE_REDIS_URL": self.redis_url,

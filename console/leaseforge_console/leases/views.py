@@ -59,7 +59,14 @@ class LeasesPage:
     abandoned_count: int
     scan_limit: int | None
     stuck: Sequence[RunningJob]
+    claimed_ahead: int
+    """Leases whose jobs wait in a worker for a slot. Other pages count them as waiting. 0 with a filter."""
     selection: SelectionBar = _SELECTION
+
+    @property
+    def late_workers(self) -> list[str]:
+        """The names of the workers that have not renewed a lease of this page in time."""
+        return list(dict.fromkeys(lease.holder for lease in self.leases if lease.is_late))
 
     def restart_query(self, identity: Identity) -> JobQuery | None:
         """The query for the stuck jobs that the user may restart, if there are several."""
@@ -93,6 +100,7 @@ def build(snapshot: Snapshot, found: LeaseList) -> LeasesPage:
         abandoned_count=len(matches),
         scan_limit=MAX_RUNNING if len(running) >= MAX_RUNNING else None,
         stuck=found.stuck,
+        claimed_ahead=0 if parameters else sum(queue.claimed_ahead for queue in snapshot.queues),
     )
 
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from leaseforge.features.leases.running import RunningJob, UsualTime, get_usual_times, read_running_jobs, stuck_after_s
-from leaseforge.features.workers.model import WorkerInfo
+from leaseforge.features.workers.model import WorkerInfo, WorkerState
 from leaseforge.features.workers.stopping import StopState, running_stop_state
 from leaseforge.model.jobs import Job, Progress
 from leaseforge.store.call import Plan
@@ -31,13 +31,32 @@ class LeaseFilter:
 
 @dataclass(frozen=True, slots=True)
 class LeaseInfo:
-    """A running job. `worker` is None if it is not registered."""
+    """A running job. `worker` is None if it is not registered. `left_s` is negative once the lease has expired."""
 
     job: Job
     worker: WorkerInfo | None
     running_s: float
     usual: UsualTime | None
     is_stuck: bool
+    left_s: float | None = None
+    is_worker_silent: bool = False
+
+    @property
+    def holder(self) -> str:
+        """`host:pid` of the worker, or else its id."""
+        return f"{self.worker.host}:{self.worker.pid}" if self.worker else self.job.worker or "unknown worker"
+
+    @property
+    def is_expired(self) -> bool:
+        """True if the lease has ended, and no worker has recovered the job yet."""
+        return self.left_s is not None and self.left_s <= 0
+
+    @property
+    def is_late(self) -> bool:
+        """True if the worker has not renewed the lease in time."""
+        if self.worker and self.is_worker_silent and self.left_s is not None:
+            return self.left_s < _late_after_s(self.worker)
+        return self.is_expired
 
     @property
     def progress(self) -> Progress | None:
@@ -53,6 +72,21 @@ class LeaseInfo:
         return running_stop_state(self.worker, job.id, fence, cancel_requested=job.cancel_requested)
 
 
+def _late_after_s(worker: WorkerInfo) -> float:
+    """Half of the worker's lease. It renews its leases, and then reports, after each third."""
+    return worker.ttl_ms / 2000
+
+
+def find_silent_workers(snapshot: Snapshot) -> set[str]:
+    """Returns the ids of the workers that have missed a renewal or have crashed."""
+    return {
+        worker.id
+        for worker in snapshot.workers
+        if worker.state is WorkerState.LOST
+        or (snapshot.now - worker.last_seen_at).total_seconds() > _late_after_s(worker)
+    }
+
+
 def read_leases(listed: Sequence[RunningJob], snapshot: Snapshot) -> Plan[list[LeaseInfo]]:
     """Reads the details of listed jobs. Leaves out those that have ended since."""
     return (yield from describe_leases((yield from read_running_jobs(listed)), snapshot))
@@ -63,10 +97,13 @@ def describe_leases(jobs: Sequence[Job], snapshot: Snapshot) -> Plan[list[LeaseI
     usual_times = yield from get_usual_times((job.queue for job in jobs), snapshot.now)
     workers = {worker.id: worker for worker in snapshot.workers}
     queues = {queue.name: queue for queue in snapshot.queues}
+    silent = find_silent_workers(snapshot)
     leases = []
     for job in jobs:
         usual = usual_times.of(job.queue, job.type)
         running_s = max((snapshot.now - (job.started_at or snapshot.now)).total_seconds(), 0)
         is_stuck = job.queue in queues and running_s >= stuck_after_s(queues[job.queue], usual)
-        leases.append(LeaseInfo(job, workers.get(job.worker or ""), running_s, usual, is_stuck))
+        left_s = (job.lease.expires_at - snapshot.now).total_seconds() if job.lease else None
+        worker = workers.get(job.worker or "")
+        leases.append(LeaseInfo(job, worker, running_s, usual, is_stuck, left_s, job.worker in silent))
     return leases

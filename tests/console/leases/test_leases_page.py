@@ -11,7 +11,8 @@ from leaseforge.core.transitions.worker import Outcome, progress_call
 from leaseforge.features.workers.model import ReportedJob
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.features.workers.stacks import JobStack, StackStatus
-from leaseforge.model.keys import queue_key
+from leaseforge.model.keys import SYSTEM, queue_key
+from leaseforge.model.retry_policy import Continue, revision_of
 from leaseforge_control.actions import leases
 from tests.api.support import RUN_ID, claim_job, claim_next, settle, worker_report
 from tests.console.browsing import hidden_fields, live_regions, words
@@ -35,11 +36,50 @@ async def test_stuck_job_is_first_and_only_operators_get_actions(operator, viewe
 
     rows = live_regions((await operator.get(LEASES)).text)["leases"]
 
-    assert re.search("default · here:1 Stuck 22 min.* Show stack Restart job… Cancel… .* mail · here:1 Running", rows)
+    assert re.search("default Stuck 22 min.* here:1 .* Show stack Restart job… Cancel… .* mail Running", rows)
     assert "Restart" not in await viewer.text(LEASES)
     assert "1 running job" in await viewer.text(f"{LEASES}?queue=mail&worker={RUN_ID}&offset=-1")
     assert "No running job matches" in await viewer.text(f"{LEASES}?type=%3Cimg%3E")
     assert (await viewer.post(f"/console/jobs/{stuck.id}/stack")).status_code == 403
+
+
+@pytest.mark.parametrize(
+    ("silent_s", "left_s", "state"),
+    [(19, 41, "Running"), (35, 25, "Not renewed"), (35, 59, "Running"), (1, 2, "Running"), (65, -5, "Lease expired")],
+)
+async def test_lease_stands_out_once_its_worker_has_missed_a_renewal(viewer, store, redis_url, silent_s, left_s, state):
+    await report(store, ttl_ms=60_000)
+    older, job = await claim_job(store, "mail"), await claim_job(store)
+    with raw_client(redis_url) as raw:
+        raw.hset(queue_key("mail", f"job:{older.id}"), mapping={"worker": "another", "started_at": 1})
+        raw.zincrby(queue_key("default", "running"), (left_s - 60) * 1000, job.id)
+        raw.zincrby(queue_key(SYSTEM, "workers"), -silent_s * 1000, RUN_ID)
+
+    regions = live_regions((await viewer.get(LEASES)).text)
+
+    assert re.search(rf"default {state} .* here:1 (in .*|.* ago) at [\d:]{{8}} {job.fence}", regions["leases"])
+    assert ("here:1 has stopped renewing leases" in regions["abandoned"]) is (state != "Running")
+    assert (regions["leases"].index(" default ") < regions["leases"].index(" mail ")) is (silent_s > 30)
+    assert state in await viewer.text("/console/jobs?q=queue:default")
+
+
+async def test_job_in_parts_shows_its_part_and_the_time_of_all_parts(viewer, store, redis_url):
+    job = await claim_job(store)
+    for _ in range(2):
+        with raw_client(redis_url) as raw:
+            raw.hincrby(queue_key("default", f"job:{job.id}"), "started_at", -3_600_000)
+        await settle(store, job, Outcome.CONTINUE, revision=revision_of(Continue()))
+        job = await claim_next(store, "default")
+    await report(store, running=(ReportedJob(job.id, job.queue, job.type, job.fence, 0),))
+    assert "default · part 3 Running" in await viewer.text(LEASES)
+    assert "part 3" in await viewer.text(f"/console/workers/{RUN_ID}")
+
+    await settle(store, job, Outcome.FAIL, error_kind="OSError", max_attempts=2, delay_ms=0)
+    job = await claim_next(store, "default")
+    assert "part 3, attempt 2 Running" in await viewer.text(LEASES)
+
+    await settle(store, job, Outcome.COMPLETE)
+    assert "2 h 3 parts" in await viewer.text("/console/jobs")
 
 
 async def test_restart_acts_once_and_only_on_the_attempt_that_was_shown(operator, admin, store):

@@ -23,6 +23,7 @@ class Lease:
     attempts: int
     progress: Progress | None
     cancel_requested: bool
+    parts: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +102,7 @@ def leases_call(queue: str, ids: Sequence[str]) -> Call[list[Lease | None]]:
 
 
 def _lease(now: datetime, row: Sequence[bytes | None]) -> Lease | None:
-    token, expiry, attempts, progress, cancel = ((value or b"").decode("utf-8", "replace") for value in row)
+    token, expiry, attempts, progress, cancel, parts = ((value or b"").decode("utf-8", "replace") for value in row)
     expires_at = datetime_or_none(expiry)
     if expires_at is None or not token:
         return None
@@ -112,6 +113,7 @@ def _lease(now: datetime, row: Sequence[bytes | None]) -> Lease | None:
         attempts=int_or_zero(attempts),
         progress=read_progress(progress),
         cancel_requested=cancel == "1",
+        parts=int_or_zero(parts),
     )
 
 

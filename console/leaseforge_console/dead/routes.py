@@ -1,5 +1,6 @@
 """The page "Dead letters": dead jobs, grouped by error."""
 
+from dataclasses import replace
 from typing import Any
 
 from litestar import Response, get, post
@@ -9,7 +10,7 @@ from leaseforge.core.queries.error_groups import read_largest_groups
 from leaseforge.core.queries.jobs import Page
 from leaseforge.features.bulk.actions import list_operations
 from leaseforge.features.bulk.model import REPLAY_ACTIONS, BulkState
-from leaseforge.model.jobs import ErrorGroup
+from leaseforge.model.jobs import ErrorGroup, JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
 from leaseforge_auth.access.permissions import Permission
@@ -44,8 +45,8 @@ async def list_errors(ctx: Ctx, q: FromQuery[str] = "", offset: FromQuery[int] =
     """Lists the error groups, and the test retries that wait for a decision."""
     search = q.strip()[:MAX_TEXT]
 
-    def build(_snapshot: Snapshot, data: _Data) -> views.FailedPage:
-        return views.build(*data, search, offset)
+    def build(snapshot: Snapshot, data: _Data) -> views.FailedPage:
+        return replace(views.build(*data, search, offset), has_dead_jobs=snapshot.total(JobState.DEAD) > 0)
 
     topic = Topic(_load, (views.searched_queue(search),))
     return await ctx.render_live("dead/index.html", LivePage(topic, PageInfo("Dead letters", "failed"), build))

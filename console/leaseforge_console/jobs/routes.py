@@ -20,6 +20,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.saved_views import SavedView, list_views
 from leaseforge_auth.errors import QueueNotPermitted
+from leaseforge_console import flash
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.jobs import export, history, saved_views, suggestions
 from leaseforge_console.jobs.argument_search import ArgumentList, offer_search
@@ -29,6 +30,7 @@ from leaseforge_console.jobs.views import PAGE_SIZE, JobList, JobsPage, jobs_pat
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
+from leaseforge_control.diagnosis import WaitCause, diagnose
 from leaseforge_control.jobs.arguments import add_arguments
 from leaseforge_control.jobs.leases import LeaseInfo, describe_leases
 from leaseforge_control.live.poller import Topic
@@ -63,7 +65,15 @@ async def load_jobs(reader: Reader, snapshot: Snapshot, query: JobQuery, cursor:
     queues = [] if has_filters else [queue for queue in snapshot.queues if query.allows("queue", queue.name)]
     claimed_ahead, held = sum(queue.claimed_ahead for queue in queues), sum(queue.held for queue in queues)
     found, leases = await _add_details(reader, snapshot, found)
-    return JobList(query, cursor, found, counts, total, claimed_ahead, leases, held)
+    rate_limited = _find_rate_limited(snapshot, found)
+    return JobList(query, cursor, found, counts, total, claimed_ahead, leases, held, rate_limited=rate_limited)
+
+
+def _find_rate_limited(snapshot: Snapshot, found: JobPage) -> set[str]:
+    names = {job.queue for job in found.items if job.state is JobState.READY}
+    queues = (queue for queue in snapshot.queues if queue.limits.rate and queue.name in names)
+    diagnoses = {queue.name: diagnose(queue, snapshot.workers_of(queue.name)) for queue in queues}
+    return {name for name, diagnosis in diagnoses.items() if diagnosis and diagnosis.cause is WaitCause.RATE_LIMIT}
 
 
 async def _add_details(reader: Reader, snapshot: Snapshot, found: JobPage) -> tuple[JobPage, dict[str, LeaseInfo]]:
@@ -91,6 +101,7 @@ async def _search_arguments(
         searched=searched + found.searched,
         skipped=skipped + result.skipped,
         selected=result.selected,
+        rate_limited=_find_rate_limited(snapshot, found),
     )
 
 
@@ -125,6 +136,8 @@ async def list_jobs(
         if is_search(query):
             snapshot = await ctx.snapshot()
             jobs = await load_jobs(ctx.reader, snapshot, query, cursor)
+            if jobs.is_error_gone and flash.COOKIE in ctx.request.cookies and ctx.identity.can(Permission.DLQ_READ):
+                return ctx.redirect(f"{HOME}/failed")  # the user's action has just taken the last job of this error
             if not jobs.found.items and (by_id := await expand_short_id(ctx.reader, query)):
                 return ctx.redirect(HOME + jobs_path(by_id))
             return await _render_search(ctx, snapshot, saved, jobs)

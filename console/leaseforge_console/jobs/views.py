@@ -1,7 +1,7 @@
 """The list of jobs: its filter chips, state tabs and pager."""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -68,6 +68,14 @@ class JobList:
     """The text of a search in arguments."""
     excerpts: Mapping[str, str] = field(default_factory=dict)
     """The arguments around its match, by job id."""
+    rate_limited: Collection[str] = ()
+    """The queues of the page whose ready jobs wait for the rate."""
+
+    @property
+    def is_error_gone(self) -> bool:
+        """True if this is the list of an error from Dead letters, and no job has the error any more."""
+        is_of_error = self.query.values("group") and not self.query.without("group", "queue", "state").terms
+        return bool(is_of_error) and not (self.found.items or self.found.next or self.cursor or self.arguments)
 
     def path(self, query: JobQuery, cursor: str = "") -> str:
         """The path of another list with the same search in arguments."""
@@ -99,6 +107,8 @@ class JobList:
                 label.capitalize(), self.path(query), is_current, None if count is None else max(count + ahead, 0)
             )
 
+        if rest.values("group"):  # a job leaves its error group when it is retried
+            return [tab(STATE_LABELS[JobState.DEAD], rest.narrow(state=JobState.DEAD))]
         return [tab("all", rest), *(tab(label, rest.narrow(state=state)) for state, label in STATE_LABELS.items())]
 
     @property

@@ -2,6 +2,7 @@ import html
 import re
 
 import pytest
+from httpx import Response
 
 from leaseforge.core.queries.jobs import Page
 from leaseforge.core.transitions.worker import Outcome
@@ -30,6 +31,28 @@ async def test_largest_error_is_first_until_it_is_marked_as_known(operator: Visi
     answer = await operator.submit(FAILED, f"{FAILED}/known")
 
     assert re.search("New KeyError: no .* Known OSError: no", live_regions(answer.text)["errors"])
+
+
+async def test_retry_of_the_last_job_of_an_error_leads_back_to_all_errors(operator: Visitor, store: Store) -> None:
+    first, last = await fail(store, "KeyError"), await fail(store, "KeyError")
+    link = html.unescape(re.findall(r'class="row"\s+href="([^"]+)"', (await operator.get(FAILED)).text)[0])
+    assert live_regions((await operator.get(link)).text)["states"] == "Dead 2"
+
+    async def retry(job_id: str) -> Response:
+        return await operator.get((await operator.post(f"/console/jobs/{job_id}/retry")).headers["location"])
+
+    assert last in (await retry(first)).text
+    assert (await retry(last)).headers["location"] == FAILED
+    assert "Job retried" in await operator.text(FAILED)
+    assert "No dead job has this error" in await operator.text(link)
+    assert "No dead jobs" in await operator.text(f"{FAILED}?q=queue:mail+type:echo")
+
+
+async def test_row_offers_to_move_its_jobs(operator: Visitor, store: Store) -> None:
+    for _ in range(2):
+        await fail(store, "KeyError")
+
+    assert "Retry… Move and retry 2 jobs…" in await operator.text(FAILED)
 
 
 async def test_viewer_sees_escaped_errors_and_no_actions(viewer: Visitor, store: Store) -> None:

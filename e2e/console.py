@@ -36,22 +36,19 @@ class Console:
 
     def purge(self, queue: str) -> None:
         """Asks for the purge of a queue on the Queues page."""
-        self._choose_action(queue, "Purge")
+        self.queue_row(queue).locator("summary").click()
+        self.queue_row(queue).get_by_role("link", name="Purge").click()
 
     def pause(self, queue: str, *, reason: str = "") -> None:
         """Pauses a queue from the Queues page."""
-        self._choose_action(queue, "Pause")
+        self.queue_row(queue).get_by_role("link", name="Pause…").click()
         self.page.get_by_label("Reason").fill(reason)
         self.page.get_by_role("button", name="Pause", exact=True).click()
 
     def resume(self, queue: str) -> None:
         """Resumes a queue from the Queues page."""
-        self._choose_action(queue, "Resume")
+        self.queue_row(queue).get_by_role("link", name="Resume…").click()
         self.page.get_by_role("button", name="Resume", exact=True).click()
-
-    def _choose_action(self, queue: str, label: str) -> None:
-        self.queue_row(queue).locator("summary").click()
-        self.queue_row(queue).locator(".sheet").get_by_role("link", name=label).first.click()
 
     def queue_row(self, queue: str) -> Locator:
         """A queue's row on the Queues page."""

@@ -32,7 +32,7 @@ def test_a_page_follows_a_queue_except_while_updates_are_paused_or_the_tab_is_hi
     add_job("2")
     expect(waiting).to_have_text("2")
     expect(menu).to_be_focused()
-    expect(page.get_by_role("link", name="Pause…")).to_be_visible()
+    expect(page.get_by_role("link", name="Purge")).to_be_visible()
 
     console.live.click()
     expect(console.live).to_have_text("Paused")

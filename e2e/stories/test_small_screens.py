@@ -6,10 +6,34 @@ import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
-from e2e.producing import dead_jobs
+from e2e.producing import dead_jobs, enqueue, wait_for_state
 from e2e.product import Product
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.model.jobs import JobState
 
 pytestmark = pytest.mark.slow
+
+
+def test_a_queue_is_paused_and_resumed_from_the_list(
+    visit: Callable[..., Console], product: Product, served_queue: str
+) -> None:
+    enqueue(product, served_queue)
+    console = visit(f"/queues?q={served_queue}", width=360)
+    row = console.queue_row(served_queue)
+    expect(row.get_by_role("link", name="Pause…")).to_be_in_viewport(ratio=1)
+    row.locator("summary").click()
+    expect(row.get_by_role("link", name="Purge")).to_be_in_viewport(ratio=1)
+    console.page.keyboard.press("Escape")
+
+    console.pause(served_queue, reason="the provider is down")
+    expect(row).to_contain_text("the provider is down")
+    [job_id] = enqueue(product, served_queue)
+    assert product.store.run(get_queue(served_queue)).paused
+    console.watch.check()
+
+    console.resume(served_queue)
+    wait_for_state(product, job_id, JobState.COMPLETED)
+    expect(row.get_by_role("link", name="Pause…")).to_be_visible()
 
 
 def test_a_failed_job_is_found_and_retried(visit: Callable[..., Console], product: Product, served_queue: str) -> None:

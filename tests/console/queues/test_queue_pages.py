@@ -1,12 +1,14 @@
 """The list of queues and the page of one queue."""
 
 import re
+from dataclasses import replace
 
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
 from leaseforge.core.transitions.worker import exchange_call
 from leaseforge.features.search.composition import get_composition
 from leaseforge.features.search.counts import count_jobs
@@ -15,15 +17,19 @@ from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_console.live import find_regions
 from leaseforge_console.queues import views
 from leaseforge_console.tables import TablePage, TableQuery
+from leaseforge_control.incidents.model import Action, Incident
 from leaseforge_control.live.snapshot import Snapshot
 from tests.api.support import kill_job, worker_report
 from tests.console import sample
-from tests.console.browsing import Visitor, hidden_fields
+from tests.console.browsing import Visitor, hidden_fields, live_regions
 from tests.control.incidents.test_stalls import block_key
 from tests.support.live_queue import LiveQueue
 
+PAGE = "/console/queues/default"
 SNAPSHOT = sample.snapshot(
     sample.queue("mail", ready=5, oldest_s=9.0),
     sample.queue("mail-bulk", ready=70, paused=True, oldest_s=400.0),
@@ -38,7 +44,7 @@ def table_of(snapshot: Snapshot, query: TableQuery) -> TablePage[views.QueueRow]
 @pytest.mark.parametrize(
     ("query", "names"),
     [
-        (TableQuery(), ["mail-bulk", "mail", "billing"]),
+        (TableQuery(), ["mail", "mail-bulk", "billing"]),
         (TableQuery(sort="-name"), ["mail-bulk", "mail", "billing"]),
         (TableQuery(sort="waiting"), ["mail-bulk", "mail", "billing"]),
         (TableQuery(sort="-waiting"), ["billing", "mail", "mail-bulk"]),
@@ -48,7 +54,7 @@ def table_of(snapshot: Snapshot, query: TableQuery) -> TablePage[views.QueueRow]
         (TableQuery(only="unserved"), ["mail"]),
         (TableQuery(only="dead"), ["billing"]),
         (TableQuery(search="x"), []),
-        (TableQuery(only="nonsense", sort="nonsense", offset=500), ["mail-bulk", "mail", "billing"]),
+        (TableQuery(only="nonsense", sort="nonsense", offset=500), ["mail", "mail-bulk", "billing"]),
     ],
 )
 def test_queues_are_narrowed_and_sorted(query: TableQuery, names: list[str]) -> None:
@@ -127,7 +133,7 @@ async def test_page_names_the_customer_who_fills_the_queue(operator: Visitor, vi
     text = await operator.text("/console/queues/mail")
 
     assert "No worker runs this queue. 80% of the waiting jobs are from customer acme." in text
-    assert "globex 6 Move to another queue" in text
+    assert "globex 20% Move to another queue" in text
     assert "Move to" not in await viewer.text("/console/queues/mail")
     fields = hidden_fields((await operator.get("/console/queues/mail")).text, "/console/operations")
     assert (await store.run(count_jobs(parse_query(fields["q"])))).total == 24
@@ -143,6 +149,7 @@ async def test_query_of_a_slice_finds_exactly_its_jobs(store: Store) -> None:
     await store.run(enqueue_jobs(jobs))
 
     groups = views.slice_groups(await store.run(get_composition("mail")))
+    groups = {"Type": views.type_slices(await store.run(get_queue("mail")), {"type0": 3, "type1": 2}), **groups}
 
     assert list(groups) == ["Type", "Customer", "Tag", "Created by", "Priority"]
     for part in (part for group in groups.values() for part in group):
@@ -251,6 +258,69 @@ async def test_job_and_queue_say_when_a_debt_ends(viewer, store, limit):
     assert "Cost 2,700 units" in job
     assert re.search("Rate( per key)? 5 units/s", queue)
     assert all(re.search(r"(next job starts|Next start) in \d min", text) for text in (job, queue))
+
+
+async def test_queue_names_the_job_that_caused_its_debt_and_how_to_forgive_it(operator, store):
+    await store.run(register_worker(worker_report("worker")))
+    await store.run(configure_queue("default", {"rate": 2.5}))
+    first, second = await start_first_of_two(store, cost=2700)
+    forgive = "To forgive the debt, change the rate, or set it again: leaseforge queues limit default --rate 2.5"
+
+    assert f"in debt, because echo {first[:8]} cost 2,700 units. {forgive}" in await operator.text(PAGE)
+    assert "Waits for the rate limit" in await operator.text("/console/jobs")
+    assert "This forgives the debt" in await operator.text(f"{PAGE}/settings/review?rate=3")
+
+    await store.run(cancel_job(second, action_id="one"))
+    assert (await operator.text(PAGE)).count(forgive) == 1, "the debt stays although no job waits"
+
+    await store.run(enqueue_job(new_job("echo")))
+    await store.run(configure_queue("default", {"rate": 2.5}))
+    assert "debt" not in await operator.text(PAGE)
+    assert "rate limit" not in await operator.text("/console/jobs")
+
+
+@pytest.mark.parametrize(("cost", "is_in_debt"), [(2700, True), (None, False)])
+async def test_queue_says_how_to_forgive_the_debt_of_a_key(viewer, store, cost, is_in_debt):
+    await store.run(configure_queue("default", {"key_rate": 0.01}))
+    await start_first_of_two(store, cost=cost)
+
+    assert ("leaseforge queues limit default --key-rate 0.01" in await viewer.text(PAGE)) is is_in_debt
+
+
+@pytest.mark.parametrize(("ready", "counts"), [(215, [200, 10, 5]), (203, [189, 9, 5]), (1, [1, 0, 0])])
+def test_types_add_up_to_the_waiting_jobs_although_they_are_read_later(ready, counts):
+    slices = views.type_slices(sample.queue(ready=ready), {"rare": 5, "common": 200, "other": 10})
+
+    assert [each.share.count for each in slices] == counts
+
+
+async def test_types_follow_the_queue_and_name_the_jobs_that_they_leave_out(viewer, store):
+    await store.run(enqueue_jobs([new_job("echo", key=key) for key in ("a", "a", "b")]))
+    await store.run(pause_queue("default", key="b"))
+
+    regions = live_regions((await viewer.get(PAGE)).text)
+
+    assert "Waiting 3" in regions["queue-summary"]
+    assert regions["composition"].endswith("echo 2 Not listed: 1 held for their key")
+
+
+def test_queue_with_a_critical_incident_comes_before_a_larger_backlog():
+    snapshot = sample.snapshot(sample.queue("hooks", ready=488, oldest_s=60), sample.queue("pay"), sample.worker())
+    incident = Incident("eviction", "", "", Action("", "/", Permission.SYSTEM_READ), queue="pay", is_critical=True)
+
+    rows = table_of(replace(snapshot, incidents=(incident,)), TableQuery()).rows
+
+    assert [row.info.name for row in rows] == ["pay", "hooks"]
+
+
+async def test_row_of_a_new_queue_draws_its_backlog_and_offers_pause_outside_the_menu(operator, viewer, store):
+    await store.run(enqueue_job(new_job("echo")))
+
+    row, _, menu = find_regions((await operator.get("/console/queues")).text)["queues"].partition("<details")
+
+    assert 'class="area"' in row
+    assert ("Pause…" in row, "Purge" in menu) == (True, True)
+    assert "Pause…" not in await viewer.text("/console/queues")
 
 
 def test_jobs_claimed_ahead_count_as_waiting() -> None:

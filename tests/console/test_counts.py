@@ -34,7 +34,8 @@ PLACES = {
     "/queues/mail/resume?key=acme": {"": {"held": rf"{N} held jobs"}},
     "/queues/approval": {"": {"approvals": rf"{N} for approval"}},
     "/leases": {"": {"running": rf"{N} running job"}},
-    "/delayed": {"": {"delayed": rf"{N} delayed", "held": rf"{N} held"}},
+    "/delayed": {"": {"delayed": rf"All delayed {N}", "scheduled": rf"Scheduled {N}", "held": rf"Held {N}"}},
+    "/delayed?tab=held": {"jobs": {"held": rf"{N} jobs"}},
     "/workers": {"summary": {"workers": rf"{N} online"}},
 }
 """For each page and live region ("" is all of the page's own text), where each count stands."""

@@ -5,8 +5,10 @@ import re
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.validation import new_job
+from leaseforge_console.live import find_regions
 from tests.api.support import claim_job, settle
 from tests.console.browsing import live_regions
 
@@ -54,6 +56,45 @@ async def test_chart_covers_the_time_in_which_most_jobs_fall_due(viewer, store, 
     assert re.search(rf'aria-current="true">\s*{current}', page)
     assert legend in live_regions(page)["due"]
     assert max(json.loads(html.unescape(re.search('data-chart="([^"]+)"', page)[1]))[-1]) == peak
+
+
+async def test_tabs_divide_the_jobs_and_only_their_own_tab_lists_held_ones(viewer, store):
+    retrying = await claim_job(store)
+    await settle(store, retrying, Outcome.FAIL, error_kind="OSError", max_attempts=3, delay_ms=2 * HOUR_MS)
+    [scheduled] = await add(store, HOUR_MS // 2)
+    [held] = await store.run(enqueue_jobs([new_job("remind", queue="mail", key="acme")]))
+    await store.run(pause_queue("mail", key="acme"))
+
+    async def tabs(query):
+        page = (await viewer.get(DELAYED + query)).text
+        links = re.findall(r'href="([^"]+)"', find_regions(page)["kinds"])
+        return live_regions(page)["kinds"], [await listed(viewer, html.unescape(link)) for link in links]
+
+    assert await tabs("") == (
+        "All delayed 2 Scheduled 1 Retrying 1 Held 1",
+        [[scheduled, retrying.id], [scheduled], [retrying.id], [held.id]],
+    )
+    assert await tabs("?q=type:remind&tab=nonsense") == (
+        "All delayed 1 Scheduled Retrying 0 Held",
+        [[scheduled], [scheduled], [], [held.id]],
+    )
+    assert await listed(viewer, f"{DELAYED}?q=state:held") == [held.id]
+    assert "other pages count them as waiting" in await viewer.text(f"{DELAYED}?tab=held")
+
+
+@pytest.mark.parametrize(("held", "drawn"), [(3, 1), (1001, 1002)])
+async def test_chart_leaves_out_held_jobs_or_says_that_it_has_them(viewer, store, held, drawn):
+    await add(store, HOUR_MS // 2)
+    await store.run(pause_queue("mail", key="acme"))
+    for start in range(0, held, 500):
+        await store.run(enqueue_jobs([new_job("echo", queue="mail", key="acme") for _ in range(held)][start:][:500]))
+
+    page = (await viewer.get(DELAYED)).text
+
+    bars = json.loads(html.unescape(re.search('data-chart="([^"]+)"', page)[1]))[-1]
+    assert sum(int(bar.replace(",", "")) for bar in bars) == drawn
+    assert re.search("1 job in the next hour .* Scheduled 1 ", live_regions(page)["due"])
+    assert ("also include 1,001 held jobs" in page) is (held > 1000)
 
 
 async def test_next_page_keeps_the_search(viewer, store):

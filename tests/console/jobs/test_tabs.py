@@ -40,7 +40,6 @@ async def test_held_jobs_are_explained_under_waiting_and_are_not_in_the_legend_o
     assert sorted(listed(await follow(operator, page, "Show 3 held for their key"))) == sorted(job.id for job in held)
     assert "Delayed 1 " in words(delayed)
     assert "Scheduled 1 " in live_regions(delayed)["due"]
-    assert "also shows 3 jobs held for their key" in live_regions(delayed)["due"]
 
 
 async def test_the_sidebar_counts_waits_on_every_page(viewer, app, redis_url):

@@ -117,7 +117,7 @@ async def test_held_jobs_count_as_waiting_and_not_as_delayed(viewer, store, job_
     queue, delayed = await viewer.text(PAGE), await viewer.text("/console/delayed")
 
     assert re.findall(r"(?:Delayed|Scheduled) \d+", queue) == ["Delayed 3", "Scheduled 3"]
-    assert "23 jobs: 3 delayed, 20 held for their key" in delayed
+    assert "All delayed 3 Scheduled 3 Retrying 0 Held 20" in delayed
     assert await store.run(sample_waiting_call("mail")) == 20
 
 

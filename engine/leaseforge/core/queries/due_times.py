@@ -14,6 +14,12 @@ class DueCounts:
 
     scheduled: Sequence[int]
     retrying: Sequence[int]
+    held: int = 0
+    """The held jobs among `scheduled`, all within an hour. Only a queue with more than 1,000 of them adds any."""
+
+    def total(self, index: int) -> int:
+        """The number of delayed jobs that are due before a time at least an hour from now."""
+        return max(self.scheduled[index] - self.held, 0) + self.retrying[index]
 
 
 def count_due(queues: Sequence[str], times: Sequence[datetime]) -> Plan[DueCounts]:
@@ -23,6 +29,7 @@ def count_due(queues: Sequence[str], times: Sequence[datetime]) -> Plan[DueCount
     return DueCounts(
         [sum(column) for column in zip(*(reply.scheduled for reply in replies), strict=True)],
         [sum(column) for column in zip(*(reply.retrying for reply in replies), strict=True)],
+        sum(reply.held for reply in replies),
     )
 
 

@@ -71,6 +71,24 @@ async def test_each_type_and_step_has_a_row_that_leads_to_its_jobs(viewer, queue
     assert 'data-label="Continues"' in await open_group(viewer, "trial")
 
 
+async def test_each_job_of_a_type_is_in_one_count_that_leads_to_it(viewer, queue):
+    at_step = [*add_waits(queue, 2, StepKind.SIGNAL), *add_waits(queue, 1, StepKind.SLEEP)]
+    add_waits(queue, 1, StepKind.SIGNAL, job_type="other")
+    expected = {
+        "Running: 1 job": [start(queue, type="ship").id],
+        "At a step: 3 jobs": sorted(at_step),
+        "Scheduled: 1 job": [queue.add("ship", delay_ms=60_000)],
+        "Waiting: 1 job": [queue.add("ship")],
+    }
+
+    page = (await viewer.get("/console/waits")).text
+
+    found = {}
+    for link, label in re.findall(r'href="([^"]+type%3Aship[^"]+)" aria-label="([^"]+)"', page):
+        found[label] = sorted(re.findall(r'<tr id="job-([^"]+)"', (await viewer.get(html.unescape(link))).text))
+    assert found == expected
+
+
 async def test_a_large_queue_is_counted_in_the_background_and_lists_its_oldest_jobs(viewer, queue, app, monkeypatch):
     monkeypatch.setattr(wait_counter, "MAX_AT_ONCE", 0)
     monkeypatch.setattr(queries.limits, "CHUNK", 2)
@@ -222,7 +240,7 @@ async def test_a_type_is_listed_for_as_long_as_it_has_a_job(viewer, queue):
     page = await viewer.text("/console/workflows")
     queue.run(delete_job(job_id))
 
-    assert "collect line No job waits at a step 0 0 0 0 1" in page
+    assert "collect line No job waits at a step 0 0 0 0 0 1" in page
     assert "plain" not in page
     assert "No workflows" in await viewer.text("/console/workflows")
 
@@ -245,7 +263,7 @@ async def test_a_rare_type_is_listed_among_the_jobs_of_a_busy_queue(viewer, queu
     queue.settle(start(queue, type="plain"), Outcome.FAIL, delay_ms=3_600_000)
     monkeypatch.setattr(queries.limits, "CHUNK", 1)
 
-    assert "collect line No job waits at a step 0 0 1 0 0" in await viewer.text("/console/waits")
+    assert "collect line No job waits at a step 0 0 0 1 0 0" in await viewer.text("/console/waits")
 
 
 @pytest.mark.parametrize("is_marked", [True, False], ids=["this release", "an earlier worker"])
@@ -257,7 +275,7 @@ async def test_a_type_in_trouble_comes_first_and_links_to_one_of_its_jobs(viewer
 
     page = (await viewer.get("/console/waits")).text
 
-    assert "collect line after refund One of the retrying jobs 0 0 2 0 0 ask line" in words(page)
+    assert f"collect line after refund Job {ids[1][:8]} is retrying 0 0 0 2 0 0 ask line" in words(page)
     assert f'href="/console/jobs/{ids[1]}"' in page
 
 
@@ -288,7 +306,7 @@ async def test_a_retrying_job_names_its_step_also_if_that_is_its_first(viewer, q
     job = start(queue, type="collect")
     queue.settle(job, Outcome.FAIL, delay_ms=60_000, step="book: <b>")
 
-    assert "collect line book: <b> Retrying 0 0 1" in await viewer.text("/console/waits")
+    assert f"collect line book: <b> Job {job.id[:8]} is retrying 0 0 0 1" in await viewer.text("/console/waits")
     assert "failed in “book: <b>”" in await viewer.text(f"/console/jobs/{job.id}")
 
 
@@ -301,7 +319,7 @@ async def test_a_held_workflow_counts_as_waiting(viewer, queue):
 
     page = (await viewer.get("/console/waits")).text
 
-    assert re.findall(r'data-label="Waiting">(\d+)', page) == ["1"]
+    assert re.findall(r'aria-label="Waiting: (\d+)', page) == ["1"]
 
 
 @pytest.mark.parametrize("is_waiting", [True, False])

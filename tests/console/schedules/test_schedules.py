@@ -50,6 +50,14 @@ async def test_invalid_field_is_named_and_kept(operator: Visitor) -> None:
         assert "not &lt;valid&gt;" in answer.text
 
 
+async def test_source_tells_a_schedule_of_a_program_from_one_of_a_user(operator: Visitor, store: Store) -> None:
+    await store.run(save_schedule("cleanup", JOB, Schedule(every=60)))
+    await operator.submit(NEW, **FORM)
+
+    assert "Source Python client" in await operator.text("/console/schedules/cleanup")
+    assert "Source operator" in await operator.text(PAGE)
+
+
 async def test_editing_keeps_secrets_and_options_without_showing_them(operator: Visitor, store: Store) -> None:
     before = await store.run(save_schedule(NAME, JOB, Schedule(every=60)))
     pages = (await operator.get(PAGE)).text + (await operator.get(f"{PAGE}/edit")).text

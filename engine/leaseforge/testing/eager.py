@@ -1,6 +1,7 @@
 """Eager mode: a client that runs each job in the caller and keeps its outcome in memory."""
 
 import asyncio
+import decimal
 import threading
 from collections import deque
 from collections.abc import Coroutine, Iterable
@@ -83,7 +84,10 @@ class EagerClient(Client):
     def _create_variables(self, attempt: EagerAttempt) -> Context:
         variables = copy_context() if self._copies_variables else Context()
         pass_on_shared_connections(variables)
-        if not self._copies_variables:  # a copy already has the caller's traces
+        if self._copies_variables:  # a copy already has the caller's traces
+            variables.run(sentry.copy_scopes)
+            variables.run(decimal.setcontext, variables.run(decimal.getcontext).copy())
+        else:
             variables.run(sentry.continue_trace, attempt.claimed.claim)
             if (span := tracing.current_span()) and tracing.read_program_settings().enabled:
                 variables.run(tracing.enter_span, *span)

@@ -31,6 +31,7 @@ from leaseforge.client import eager_mode
 from leaseforge.client.default import redirect_to
 from leaseforge.model.errors import SettingsError
 from leaseforge.testing import eager
+from tests.support.sentry import SENTRY_SETUP, sentry_events
 
 language = ContextVar("language", default="en")
 
@@ -389,3 +390,32 @@ async def test_option_or_environment_gives_tasks_the_callers_variables(monkeypat
     language.set("de")
 
     assert [reads.enqueue().result(), (await reads.aenqueue()).result()] == [seen, seen]
+
+
+SENTRY_CALLER = """
+import decimal
+from leaseforge import task
+from leaseforge.testing import EagerClient
+
+@task
+def bill():
+    sentry_sdk.set_user({"id": "job"})
+    sentry_sdk.get_current_scope().set_tag("from", "job")
+    sentry_sdk.capture_message("in the job")
+    decimal.getcontext().prec = 2
+
+sentry_sdk.set_tag("from_caller", "yes")
+decimal.getcontext().prec = 9
+EagerClient(raises=True, copies_variables=True).enqueue(bill.job())
+sentry_sdk.capture_message(f"precision {decimal.getcontext().prec}")
+"""
+
+
+def test_changes_to_the_copied_variables_do_not_reach_the_caller(processes, tmp_path):
+    process = processes([sys.executable, "-c", SENTRY_SETUP + SENTRY_CALLER], cwd=tmp_path, env={"LOG_EVENTS": "1"})
+
+    assert process.wait() == 0, process.output()
+    in_job, in_caller = sentry_events(tmp_path)
+    assert (in_job["user"], in_job["tags"]) == ({"id": "job"}, {"from_caller": "yes", "from": "job"})
+    assert (in_caller.get("user"), in_caller["tags"]) == (None, {"from_caller": "yes"})
+    assert in_caller["message"] == "precision 9"

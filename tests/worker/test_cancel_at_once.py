@@ -89,6 +89,15 @@ async def test_job_child_and_grandchild_stop_without_a_renewal(family, client, l
     assert await end_of(client, running) == "cancelled"
 
 
+async def test_every_later_cancellation_of_children_is_as_quick(family, client):
+    for _ in range(2):
+        root, child = await family.start(client, 1)
+
+        await client.cancel(root)
+
+        assert await end_of(client, child) == "cancelled"
+
+
 async def test_child_stops_when_its_wait_times_out(family, client):
     root, child = await family.start(client, 1)
 

@@ -8,6 +8,7 @@ from structlog.testing import capture_logs
 
 from leaseforge import AsyncSteps, Client, Continue, EagerError, Retry, Steps, Worker, current_context, task
 from leaseforge.testing import EagerClient, run_task
+from tests.support.live_queue import LiveQueue
 
 
 @pytest.fixture
@@ -142,6 +143,18 @@ def test_used_signal_is_forgotten_and_one_for_a_later_page_stays(client, work):
     work(crawl)
 
     assert seen == [("page 1", "go"), ("page 2", "again")]
+
+
+def test_each_page_renews_the_unique_key(redis_url, work):
+    @task(queue="line")
+    def crawl():
+        raise Continue(after=3600)
+
+    with LiveQueue(redis_url) as queue:
+        queue.add("crawl", unique_key="shop", unique_ttl_ms=600_000)
+        work(crawl)
+
+        assert queue.raw.ttl(queue.key("unique:shop")) > 3600
 
 
 def test_retry_with_another_payload_warns_of_the_follow_ups_that_it_drops(client, redis_url):

@@ -3,6 +3,7 @@
 import http
 import uuid
 from contextlib import suppress
+from itertools import pairwise
 from typing import Any
 
 import click
@@ -30,7 +31,17 @@ def _parse_cost(text: str) -> float:
     raise ValueError(f"must be a number from 0 to {limits.MAX_COST:,}")
 
 
-@click.command()
+class _EnqueueCommand(click.Command):
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Warns of a value after a flag, because it becomes the payload."""
+        for flag, value in pairwise(args):
+            if flag in ("--ordered", "--json") and value in ("true", "false", "0"):
+                fix = "To turn the flag off, leave it out. Otherwise put the payload before it"
+                click.echo(f"warning: {flag} takes no value, so it is on, and the payload is {value}. {fix}", err=True)
+        return super().parse_args(ctx, args)
+
+
+@click.command(cls=_EnqueueCommand)
 @click.argument("type")
 @click.argument("payload", default="null", metavar="[JSON | @FILE | -]")
 @click.option("--queue", help="queue  [default: default]")
@@ -88,6 +99,8 @@ def enqueue(type: str, payload: str, idempotency_key: str | None, as_json: bool,
     payload unchanged.
     """
     fields = {name: value for name, value in options.items() if value not in (None, ())}
+    if "unique_ttl_seconds" in fields and "unique_key" not in fields:
+        click.echo("warning: --unique-ttl has no effect without --unique-key", err=True)
     request = {"type": type, "payload": msgspec.Raw(read_payload(payload))} | fields
     with api_client() as client:
         # The key makes retries safe.

@@ -89,3 +89,19 @@ def test_a_batch_is_created_and_extended(run: Run, api_store: SyncStore) -> None
 
     assert added.code == ExitCode.OK
     assert api_store.run(get_job(batch_id)).members == Members(open=2)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "payload", "warning"),
+    [
+        (["--ordered", "false"], False, "--ordered takes no value"),
+        (["false", "--ordered"], False, ""),
+        (["--ordered", "--unique-ttl", "60"], None, "no effect without --unique-key"),
+    ],
+)
+def test_value_with_another_meaning_only_warns(run: Run, arguments, payload, warning) -> None:
+    result = run("enqueue", "work", "--queue", "cli.flags", "--key", "acme", *arguments, "--json")
+
+    job = run("jobs", "show", result.json()["id"], "--json").json()
+    assert (job["ordered"], job["payload"]) == (True, payload)
+    assert (bool(result.err), warning in result.err) == (bool(warning), True)

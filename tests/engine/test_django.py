@@ -18,6 +18,8 @@ from leaseforge.client.default import redirect_to
 from leaseforge.django import Backend, task_job, task_options
 from leaseforge.django.adapter import Adapter
 from leaseforge.django.compat import TaskResultDoesNotExist, signals, task_backends
+from leaseforge.django.results import Payload
+from leaseforge.model import mistakes
 from leaseforge.testing import run_task
 from tests.support import eventually_sync
 
@@ -352,3 +354,11 @@ def test_error_after_the_continue_of_a_step_sends_the_status_failed(tasks, redis
     run_jobs(redis_url)
 
     assert statuses == ["READY", "RUNNING", "FAILED"]
+
+
+def test_constant_key_that_names_an_argument_warns(tasks, caplog, monkeypatch):
+    monkeypatch.setattr(mistakes, "_logged", set())
+
+    Adapter(tasks.export).task.create_job(Payload(["acme"]), {})
+
+    assert "write unique=lambda shop: shop" in caplog.text

@@ -44,7 +44,7 @@ from leaseforge.model.queue_limits import LIMIT_BOUNDS
 from leaseforge.model.steps import MAX_STEPS, Step, encode_value
 from leaseforge.model.validation import check_action_id, encode_payload
 from leaseforge.store.call import Plan
-from leaseforge.tasks.current import current_context
+from leaseforge.tasks.current import current_context, current_run
 
 Out = TypeVar("Out")
 Ref = TypeVar("Ref", bound=JobRef[Any])
@@ -148,6 +148,8 @@ def job_ref(job: NewJob[Out], reply: Enqueued) -> JobRef[Out]: ...
 def job_ref(job: NewJob[Any], reply: Enqueued, kind: type[Ref]) -> Ref: ...
 def job_ref(job: NewJob[Any], reply: Enqueued, kind: type[JobRef[Any]] = JobRef) -> JobRef[Any]:
     """Returns the reference to a stored job. Raises IdempotencyConflict if the job was refused."""
+    if (run := current_run()) is not None:
+        run.note_enqueue()
     if reply.answer is ResultCode.REFUSED:
         raise IdempotencyConflict(job.idempotency_key or "", reply.id)
     return kind(reply.id, reply.queue, reply.answer is ResultCode.CREATED, job.task)

@@ -1,12 +1,11 @@
 """Waits for jobs. A notification reports the end at once; polling finds other changes and lost notifications."""
 
 import asyncio
-import logging
 import math
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import cache, partial
+from functools import partial
 from typing import Any
 
 from leaseforge.client.plans import check_timeout, id_and_queue
@@ -15,6 +14,7 @@ from leaseforge.core.queries.watch import has_changed, watch_job
 from leaseforge.model.errors import BadInput, FieldProblem, JobFailed
 from leaseforge.model.job_request import JobOrId
 from leaseforge.model.jobs import ENDED, Job, JobRef, JobState, Seconds
+from leaseforge.model.mistakes import warn_once
 from leaseforge.model.payloads import decode_result
 from leaseforge.store.call import Plan
 from leaseforge.tasks.current import current_context
@@ -82,11 +82,10 @@ def blocking_wait() -> Iterator[None]:
         raise
 
 
-@cache
 def _warn_of_blocking(job_type: str) -> str:
     """Logs the advice once for each task, because a wait without a timeout may never end."""
     advice = f"task '{job_type}' blocks its event loop while it waits. Use `await job.aresult()` or `AsyncSteps.call`"
-    logging.getLogger("leaseforge").warning(advice)
+    warn_once(advice)
     return advice
 
 

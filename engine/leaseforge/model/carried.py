@@ -2,13 +2,13 @@
 
 import inspect
 import json
-import logging
 import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.limits import MAX_CARRIED_BYTES, MAX_CARRIED_VALUES
+from leaseforge.model.mistakes import Mistake, warn_once
 
 SENTRY: Final = ".sentry"
 """The name of Sentry's trace. No name of `carry` starts with a dot."""
@@ -16,7 +16,6 @@ _NAME = re.compile(r"\w[\w.-]{0,63}", re.ASCII)
 
 _getters: dict[str, Callable[[], object]] = {}
 _setters: dict[str, Callable[[Any], object]] = {}
-_warnings: set[tuple[str, str]] = set()
 # ASCII, because the text is stored in pieces that may end anywhere.
 _encode = json.JSONEncoder(separators=(",", ":"), default=str).encode
 
@@ -81,9 +80,14 @@ def read_context(context: str | None) -> dict[str, Any]:
     return values if isinstance(values, dict) else {}
 
 
-def has_setters() -> bool:
-    """Returns whether this process has called `carry`."""
-    return bool(_setters)
+def find_unknown_names(values: Mapping[str, object]) -> list[Mistake]:
+    """Returns a warning for each value of a job whose name this process does not carry."""
+    fix = "Call carry() in the task's module, or in one that it imports"
+    return [
+        Mistake(f"The carried value {name!r} does not reach the tasks of this worker. {fix}", is_about_job=False)
+        for name in values
+        if name not in _setters and name != SENTRY
+    ]
 
 
 def set_values(values: Mapping[str, object]) -> None:
@@ -117,6 +121,4 @@ def _get_json(name: str) -> str | None:
 
 
 def _warn_once(name: str, reason: str) -> None:
-    if (name, reason) not in _warnings:
-        _warnings.add((name, reason))  # first, because a log handler may enqueue a job
-        logging.getLogger("leaseforge").warning("The value %r is not carried: %s", name, reason)
+    warn_once(f"The value {name!r} is not carried: {reason}")

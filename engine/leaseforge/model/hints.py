@@ -61,12 +61,17 @@ def refuse_await(method: FrameType) -> None:
     caller = method.f_back
     if caller is None or not caller.f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR):
         return
-    current, *rest = caller.f_code.co_code[caller.f_lasti : caller.f_lasti + _LOOKAHEAD_BYTES : 2]
-    following = next((opcode for opcode in rest if opcode != dis.opmap["CACHE"]), None)
+    current, following = next_operations(caller)
     # In `await save(*map(task.enqueue, items))`, the awaited call runs the method while it collects its arguments.
-    if following == dis.opmap["GET_AWAITABLE"] and current != dis.opmap["CALL_FUNCTION_EX"]:
+    if following == "GET_AWAITABLE" and current != "CALL_FUNCTION_EX":
         name = method.f_code.co_name
         raise TypeError(f"{name}() blocks and cannot be awaited: use await a{name}(...)")
+
+
+def next_operations(frame: FrameType) -> tuple[str, str]:
+    """Returns the names of the instruction that a frame runs, and of the one that follows it."""
+    current, *rest = frame.f_code.co_code[frame.f_lasti : frame.f_lasti + _LOOKAHEAD_BYTES : 2]
+    return dis.opname[current], next((dis.opname[opcode] for opcode in rest if opcode != dis.opmap["CACHE"]), "")
 
 
 def explain_missing_attributes(cls: Any, advice: Mapping[str, str]) -> None:

@@ -133,9 +133,10 @@ class ArgumentsCodec(Codec):
             parameters = None
         example = next(iter(self._named), "name")
         if not parameters or any(p.name not in self._named or p.kind not in _BY_KEYWORD for p in parameters):
+            is_number = example in self._named and self._named[example].annotation in (int, float, "int", "float")
+            value = f"len({example})" if option == "cost" and not is_number else example
             raise TypeError(
-                f"has a {option} function with other parameters than its own: "
-                f"write {option}=lambda {example}: {example}"
+                f"has a {option} function with other parameters than its own: write {option}=lambda {example}: {value}"
             )
         names, defaults = [p.name for p in parameters], self._defaults
 
@@ -146,6 +147,10 @@ class ArgumentsCodec(Codec):
             return key(**{name: arguments.get(name, defaults.get(name, ())) for name in names})
 
         return call
+
+    def key_examples(self) -> dict[str, str]:
+        """See Codec."""
+        return {name: f"lambda {name}: {name}" for name in self._named}
 
     def check_received(self, sent: object, received: Any) -> None:
         """See Codec."""
@@ -173,6 +178,8 @@ class ArgumentsCodec(Codec):
             reason = "a payload must be a dictionary of them"
         if any(reason.endswith(f"unknown field `{option}`") for option in _OPTIONS):
             reason += ". Pass job options to using()"
+        if reason.endswith(("unknown field `args`", "unknown field `kwargs`")):
+            reason += ". Pass the arguments as in a call of the function"
         for name, problem in self._unsupported.items():
             if f"unknown field `{name}`" in reason:
                 return BadInput([FieldProblem("arguments", f"cannot include `{name}`: task '{self._name}' {problem}")])

@@ -66,6 +66,10 @@ class Codec(ABC):
         """Returns the option `key`, `unique` or `cost` as a function of the decoded payload. Raises TypeError."""
 
     @abstractmethod
+    def key_examples(self) -> dict[str, str]:
+        """Returns the source of a key function for each name of an argument or a field. Call `prepare` first."""
+
+    @abstractmethod
     def default_payload(self) -> object:
         """Returns what to store if the caller gives no payload."""
 
@@ -204,6 +208,7 @@ class PayloadCodec(Codec):
     def __init__(self, name: str, function: Callable[..., Any], search: Sequence[str]) -> None:
         super().__init__(name, function, search)
         self._parameter = parameter = payload_parameter(self.signature, has_decorator=self.has_decorator)
+        self._has_dict_payload = False
         self.takes_payload = parameter is not None
         self.needs_payload = parameter is not None and parameter.default is inspect.Parameter.empty
 
@@ -215,6 +220,14 @@ class PayloadCodec(Codec):
     def key_function(self, key: Callable[..., Any], option: str = "key") -> Callable[[Any], Any]:
         """See Codec."""
         return key
+
+    def key_examples(self) -> dict[str, str]:
+        """See Codec."""
+        if self._parameter is None:
+            return {}
+        name, is_dict = self._parameter.name, self._has_dict_payload
+        fields = {field: f"{name}[{field!r}]" if is_dict else f"{name}.{field}" for field in self.field_names}
+        return {each: f"lambda {name}: {value}" for each, value in ({name: name} | fields).items()}
 
     def check_options(self, options: Container[str]) -> None:
         """See Codec."""
@@ -248,6 +261,7 @@ class PayloadCodec(Codec):
             return lambda _payload: None
         annotation = self._resolve_or_any(self._parameter)
         self._describe(annotation)
+        self._has_dict_payload = isinstance(annotation, type) and issubclass(annotation, dict)
         decode, default = payloads.decoder(annotation), self._parameter.default
 
         def decode_or_default(payload: bytes) -> Any:

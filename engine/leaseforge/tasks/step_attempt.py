@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import StoreError
 from leaseforge.model.jobs import ResultCode
+from leaseforge.model.mistakes import Mistake
 from leaseforge.model.retry_policy import Continue
 from leaseforge.model.steps import (
     MAX_STEPS,
@@ -93,6 +94,10 @@ class StepAttempt:
         self._run = run
         self._new_steps = 0
         self._loaded: StepsLoaded | None = None
+
+    def warn(self, mistake: Mistake) -> None:
+        """Writes a warning to the job's log and to the worker's."""
+        self._run.open_checks().warn(mistake)
 
     # Stored and new steps
 

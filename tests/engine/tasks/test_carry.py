@@ -11,7 +11,7 @@ import pytest
 
 from leaseforge import AsyncSteps, BadInput, Client, Context, Middleware, Schedule, Worker, carry, task
 from leaseforge.features.schedules.calls import pack_definition
-from leaseforge.model import carried
+from leaseforge.model import carried, mistakes
 from leaseforge.testing import EagerClient, run_task
 from tests.support.live_queue import LiveQueue
 
@@ -20,8 +20,9 @@ request_id = ContextVar("request_id")
 
 @pytest.fixture(autouse=True)
 def _carry_request_id(monkeypatch):
-    for name, empty in (("_getters", {}), ("_setters", {}), ("_warnings", set())):
-        monkeypatch.setattr(carried, name, empty)
+    for name in ("_getters", "_setters"):
+        monkeypatch.setattr(carried, name, {})
+    monkeypatch.setattr(mistakes, "_logged", set())
     carry("request_id", get=request_id.get, set=request_id.set)
 
 

@@ -71,6 +71,8 @@ handle: Any = JobHandle("id", "default", True)
         (lambda: fetch.using(max_retries=3).job("a"), BadInput, "use max_attempts"),
         (lambda: fetch.using(countdown=3).job("a"), BadInput, "use delay"),
         (lambda: fetch.job("a", countdown=3), BadInput, "Pass job options to using()"),
+        (lambda: fetch.job(args=["a"]), BadInput, "as in a call of the function"),
+        (lambda: any_task(name="ask", cost=lambda p: 1)(lambda prompt: 1), TaskError, "lambda prompt: len(prompt)"),
         (lambda: fetch.job(Report()), BadInput, "Report is not supported: use an id"),
         (lambda: store.job(data=1), BadInput, "data: is the payload: pass it by position"),
         (lambda: task(bound), TaskError, "Remove `self`"),

@@ -21,6 +21,7 @@ from leaseforge_worker.isolation.protocol import (
     Exit,
     FromChild,
     InterruptRun,
+    MistakeFrame,
     ProgressFrame,
     Raised,
     Ready,
@@ -329,6 +330,8 @@ class ChildPool:
                     job.add_log_line(line)
                 if message.progress is not None:
                     job.report_progress(*message.progress)
+            case MistakeFrame(mistake):
+                job.open_checks().warn(mistake)
             case StepCall(number, request):
                 self._send_step(job, request, lambda reply: child.send(StepAnswer(number, reply)))
             case Returned() | Suspended() | Raised():

@@ -1,0 +1,77 @@
+"""Warnings about mistakes that raise no error, such as a `Continue` that the task catches. Each names the fix.
+
+They are log lines, not Python warnings, because a program may run with `-W error`.
+"""
+
+import logging
+from collections.abc import Callable, Hashable
+from typing import Protocol
+
+import msgspec
+
+_MAX_REMEMBERED = 1000
+
+
+class Mistake(msgspec.Struct, frozen=True):
+    """A warning. `advice` says what went wrong and what to do. It never has the values of arguments."""
+
+    advice: str
+    subject: str = ""
+    """Warnings with the same subject are repeats. The default is the event, or else the advice."""
+    event: str = ""
+    """The log event, if it is not `task_warning`."""
+    fields: dict[str, str | int] = {}
+    is_about_job: bool = True
+    """False if it concerns the whole program. The job's log then leaves it out."""
+
+    @property
+    def key(self) -> str:
+        """The same for all repeats of this warning."""
+        return self.subject or self.event or self.advice
+
+
+class Checks(Protocol):
+    """Looks for the mistakes of one attempt. See `leaseforge.tasks.checks`."""
+
+    def warn(self, mistake: Mistake) -> None:
+        """Writes a warning to the job's log and to the worker's."""
+        ...
+
+    def note_exception(self, error: Exception) -> None:
+        """Notes a new exception that is meant to end the attempt."""
+        ...
+
+
+find_checks: Callable[[], Checks | None] = lambda: None  # noqa: E731
+"""Returns the checks of the running attempt. The layer of tasks replaces it, because this layer knows no attempts."""
+_logged: set[Hashable] = set()
+
+
+def warn(advice: str, *, subject: str = "") -> None:
+    """Warns in the logs of the running job and its worker. Outside a job, it works like `warn_once`."""
+    if (checks := find_checks()) is None:
+        warn_once(advice, subject=subject)
+    else:
+        checks.warn(Mistake(advice, subject))
+
+
+def warn_once(advice: str, *, subject: str = "") -> None:
+    """Warns once in this process. It uses Python's logging, so that the standard output of a script stays the same."""
+    if is_first(subject or advice, _logged):  # first, because a log handler may enqueue a job
+        logging.getLogger("leaseforge").warning("%s", advice)
+
+
+def note_exception(error: Exception) -> None:
+    """Lets the running attempt check later whether this `Retry`, `Continue` or `PermanentFailure` took effect."""
+    if (checks := find_checks()) is not None:
+        checks.note_exception(error)
+
+
+def is_first(key: Hashable, seen: set[Hashable]) -> bool:
+    """Adds the key, and returns whether it is new. A full set starts again, because keys may come from jobs."""
+    if key in seen:
+        return False
+    if len(seen) >= _MAX_REMEMBERED:
+        seen.clear()
+    seen.add(key)
+    return True

@@ -1,0 +1,110 @@
+"""Finds the mistakes of an attempt that let its job move on although work is missing."""
+
+import dis
+import sys
+from collections import deque
+from collections.abc import Callable, Hashable
+from itertools import pairwise
+from traceback import walk_stack
+from types import FrameType
+
+from leaseforge.model.hints import next_operations
+from leaseforge.model.mistakes import Mistake, is_first
+from leaseforge.model.retry_policy import Continue, Retry
+from leaseforge.tasks.errors import PermanentFailure
+from leaseforge.tasks.rollbacks import Rollbacks
+
+_MAX_EXCEPTIONS = 4
+"""Only the last ones are checked, because each keeps the variables of its traceback in memory."""
+_ROLLED_BACK = (
+    "Continue rolled back the database transaction around it, so the writes of this part are lost. "
+    "Raise it after the commit"
+)
+
+
+class AttemptChecks:
+    """The checks of one attempt. Any thread may use them. `report` gets each warning once."""
+
+    def __init__(self, report: Callable[[Mistake], None]) -> None:
+        self.rollbacks: Rollbacks | None = None
+        """Those since the last `Continue` was created."""
+        self._report = report
+        self._reported: set[Hashable] = set()
+        self._exceptions: deque[tuple[Exception, bool]] = deque(maxlen=_MAX_EXCEPTIONS)
+
+    def warn(self, mistake: Mistake) -> None:
+        """Writes a warning to the job's log and to the worker's."""
+        if is_first(mistake.advice, self._reported):
+            self._report(mistake)
+
+    def note_exception(self, error: Exception) -> None:
+        """Notes an exception that is meant to end the attempt. Call it from the constructor."""
+        self._exceptions.append((error, _is_discarded(error)))
+        if isinstance(error, Continue):
+            self.rollbacks = Rollbacks()
+
+    def check_end(self, *, has_failed: bool, has_continued: bool) -> None:
+        """Warns of exceptions that had no effect, and of a `Continue` that has undone its part."""
+        exceptions, rollbacks = list(self._exceptions), self.rollbacks
+        self._exceptions.clear()
+        self.rollbacks = None
+        if has_failed:
+            return
+        if has_continued and rollbacks is not None and rollbacks.has_lost_writes:
+            self.warn(Mistake(_ROLLED_BACK))
+        for error, is_discarded in exceptions:
+            if has_continued and isinstance(error, Continue):
+                continue
+            name = next(cls.__name__ for cls in (Continue, Retry, PermanentFailure) if isinstance(error, cls))
+            if is_discarded:
+                self.warn(Mistake(f"{name} had no effect, because it was not raised. Write `raise {name}(...)`"))
+            elif _is_caught_by_accident(error):
+                fix = f"Put `except {name}: raise` before `except Exception`"
+                self.warn(Mistake(f"{name} had no effect, because the task caught it. {fix}"))
+
+
+def _is_discarded(error: Exception) -> bool:
+    """True if the new exception is a statement by itself. One that is stored may be meant for some cases only."""
+    for frame, _ in walk_stack(sys._getframe(1)):
+        name = frame.f_code.co_name
+        if name != "note_exception" and (name != "__init__" or frame.f_locals.get("self") is not error):
+            current, following = next_operations(frame)
+            return current.startswith("CALL") and following == "POP_TOP"
+    return False
+
+
+def _is_caught_by_accident(error: Exception) -> bool:
+    """True if the function that has caught the exception does not ask for its class, as `except Retry` would."""
+    if (traceback := error.__traceback__) is None:
+        return False
+    if not isinstance(error, Retry) and traceback.tb_next is not None:
+        return False  # a task may tolerate the failure of a function that it calls
+    frame = traceback.tb_frame
+    is_ours = str(frame.f_globals.get("__name__")).partition(".")[0] in ("leaseforge", "leaseforge_worker")
+    return not is_ours and not _tests_for_class(frame, error)
+
+
+def _tests_for_class(frame: FrameType, error: Exception) -> bool:
+    """True if the code uses a class of the exception other than to call or raise it."""
+    classes = [cls for cls in type(error).__mro__ if issubclass(cls, Retry | PermanentFailure)]
+    names = {cls.__name__ for cls in classes}
+    for name in frame.f_code.co_names:  # an alias, or a tuple of classes
+        value = frame.f_globals.get(name)
+        if any(item is cls for item in (value if type(value) is tuple else (value,)) for cls in classes):
+            names.add(name)
+    instructions = list(dis.get_instructions(frame.f_code))
+    calls = {_start(each) for each in instructions if each.opname.startswith("CALL")}
+    return any(
+        load.opname.startswith("LOAD_")
+        and load.opname != "LOAD_CONST"
+        and load.argval in names
+        and _start(load) not in calls
+        and following.opname != "RAISE_VARARGS"
+        for load, following in pairwise(instructions)
+    )
+
+
+def _start(instruction: dis.Instruction) -> tuple[int | None, int | None]:
+    """A call starts at the same place in the source as the name of its function."""
+    positions = instruction.positions or dis.Positions()
+    return positions.lineno, positions.col_offset

@@ -266,3 +266,14 @@ def test_task_below_another_decorator_causes_a_warning(write: Write, tmp_path: P
         load_tasks(["author_hidden"], folder=tmp_path)
 
     assert len(caught) == 1
+
+
+@pytest.mark.parametrize(("options", "warnings"), [("", 1), ("queue='other'", 0)])
+def test_imported_task_whose_jobs_another_one_would_run_warns(write, tmp_path, caplog, options, warnings):
+    write("author_billing.py", f"from leaseforge import task\n@task({options})\ndef remind(): ...\n")
+    write("author_mail.py", "import author_billing\nfrom leaseforge import task\n@task\ndef remind(): ...\n")
+
+    load_tasks(["author_mail"], folder=tmp_path)
+
+    advice = "runs the jobs of author_billing.remind with author_mail.remind"
+    assert sum(advice in message for message in caplog.messages) == warnings

@@ -451,7 +451,10 @@ class AsyncClient:
         await self.run(resume_queue(queue, key=key))
 
     async def set_limits(self, queue: str, /, **limits: Unpack[LimitChanges]) -> None:
-        """Changes the given limits of a queue, for all workers together. None resets a limit."""
+        """Changes the given limits of a queue, for all workers together. None resets a limit.
+
+        Call it once for each deploy. Setting a rate or `burst` forgives the debt of earlier jobs, and logs a warning.
+        """
         await self.run(plans.set_limits(queue, limits))
 
     async def purge(self, queue: str, /, *, erase: bool = False, action_id: str | None = None) -> int:

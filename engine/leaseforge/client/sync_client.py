@@ -398,7 +398,10 @@ class Client:
         self.run(resume_queue(queue, key=key))
 
     def set_limits(self, queue: str, /, **limits: Unpack[LimitChanges]) -> None:
-        """Changes the given limits of a queue, for all workers together. None resets a limit."""
+        """Changes the given limits of a queue, for all workers together. None resets a limit.
+
+        Call it once for each deploy. Setting a rate or `burst` forgives the debt of earlier jobs, and logs a warning.
+        """
         self.run(plans.set_limits(queue, limits))
 
     def purge(self, queue: str, /, *, erase: bool = False, action_id: str | None = None) -> int:

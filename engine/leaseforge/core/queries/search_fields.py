@@ -15,6 +15,7 @@ import msgspec
 from leaseforge.model import limits
 from leaseforge.model.jobs import NewJob
 from leaseforge.model.keys import SYSTEM
+from leaseforge.model.mistakes import warn_once
 from leaseforge.model.payloads import to_plain
 from leaseforge.model.query import RESERVED_NAMES, WORD, JobQuery
 from leaseforge.model.redaction import is_secret
@@ -25,6 +26,8 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,23}")
 """Short enough that a name and a UUID fit into one tag."""
 _decode_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError)
+_TOO_MANY = f"A job keeps {limits.MAX_SEARCH_TAGS} values. Search by a field with fewer, or split the job"
+_TOO_LONG = f"It must be printable, and `name:value` must fit {limits.MAX_TAG_BYTES} bytes. Search by a shorter id"
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +104,7 @@ def with_search_tags(job: NewJob, fields: FieldsByType) -> NewJob:
 def search_tags(payload: bytes, names: Sequence[str]) -> tuple[str, ...]:
     """Returns up to 8 tags `name:value` for these fields of a JSON object. A list gives one tag for each item.
 
-    Values that cannot be a tag are left out: a search field never makes an enqueue fail.
+    Values that cannot be a tag are left out: a search field never makes an enqueue fail. A warning says so.
     """
     if not names:
         return ()
@@ -114,16 +117,30 @@ def search_tags(payload: bytes, names: Sequence[str]) -> tuple[str, ...]:
         (item for name in names if name in fields for item in enumerate(_tags(name, fields[name]))),
         key=lambda item: item[0],
     )
-    return tuple(dict.fromkeys(tag for _, tag in ranked))[: limits.MAX_SEARCH_TAGS]
+    tags = tuple(dict.fromkeys(tag for _, tag in ranked))
+    if len(tags) > limits.MAX_SEARCH_TAGS:
+        _warn_of_missing_value(tags[-1].partition(":")[0], _TOO_MANY)
+    return tags[: limits.MAX_SEARCH_TAGS]
 
 
 def _tags(name: str, raw: msgspec.Raw) -> Iterator[str]:
     with suppress(*_UNREADABLE):
         value = msgspec.json.decode(raw)
-        for item in value[: limits.MAX_SEARCH_TAGS] if isinstance(value, list) else [value]:
-            if isinstance(item, str | int | float) and item != "":
+        items = value if isinstance(value, list) else [value]
+        if len(items) > limits.MAX_SEARCH_TAGS:
+            _warn_of_missing_value(name, _TOO_MANY)
+        for item in items[: limits.MAX_SEARCH_TAGS]:
+            if isinstance(item, dict | list):
+                _warn_of_missing_value(name, "It must be a string, a number or a boolean. Pass an id beside it")
+            elif item is not None and item != "":
                 # Some languages write 12.0 as 12. Both must give the same tag.
                 text = item if isinstance(item, str) else str(item).lower().removesuffix(".0")
                 tag = f"{name}:{text}"
                 if len(tag.encode()) <= limits.MAX_TAG_BYTES and tag.isprintable():
                     yield tag
+                else:
+                    _warn_of_missing_value(name, _TOO_LONG)
+
+
+def _warn_of_missing_value(name: str, reason: str) -> None:
+    warn_once(f"Searches do not find a job by a value of its field {name!r}. {reason}")

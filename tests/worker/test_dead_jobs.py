@@ -3,6 +3,7 @@
 import itertools
 import json
 import logging
+import threading
 import traceback
 import weakref
 from contextlib import closing
@@ -19,6 +20,7 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.model.limits import MAX_RECOVERIES
 from leaseforge.model.validation import new_job
 from leaseforge.observability.logging import DEAD_JOBS_LOGGER
+from leaseforge_worker.claiming import dead_jobs
 from leaseforge_worker.claiming.recorder import JobRecorder
 from leaseforge_worker.jobs.error_copies import copy_error, rebuild_error
 from leaseforge_worker.monitoring.monitor import Monitor
@@ -291,3 +293,46 @@ async def test_a_poison_job_is_reported_although_the_reply_of_its_sweep_was_lost
             await eventually(lambda: " is dead" in caplog.text and "sweep" in worker.meters.calls)
 
     assert [record.job_id for record in caplog.records if record.name == DEAD_JOBS_LOGGER] == [job_id]
+
+
+SLOW_TRACKER = """
+import time
+from leaseforge import task
+from leaseforge_worker.claiming import dead_jobs
+
+dead_jobs.CLOSE_S = 0.01
+sentry_sdk.get_client().options["before_send"] = lambda event, _: time.sleep(float(os.environ["SEND_S"])) or event
+
+@task(max_attempts=1)
+def fail(): raise LookupError
+"""
+
+
+@pytest.mark.parametrize(("send_s", "drain_s", "is_sent"), [(1, 60, True), (600, 0.5, False)])
+@pytest.mark.slow
+async def test_replaced_process_reports_within_its_drain_time_or_logs_the_loss(
+    store, redis_url, processes, tmp_path, send_s, drain_s, is_sent
+):
+    (tmp_path / "shop.py").write_text(SENTRY_SETUP + SLOW_TRACKER)
+    await enqueue(store, new_job("fail"))
+    env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off", "LOG_EVENTS": "1"}
+    env["SEND_S"] = str(send_s)
+
+    worker = processes([*LEASEFORGE, "worker", "shop", "--max-jobs", "1", "--drain", drain_s], cwd=tmp_path, env=env)
+    await eventually(lambda: "worker_stopped" in worker.output(), within_s=60)
+
+    assert (len(sentry_events(tmp_path)), worker.output().count("reports_dropped")) == (is_sent, not is_sent)
+
+
+async def test_reports_beyond_the_limit_are_counted_in_the_log(monkeypatch):
+    monkeypatch.setattr(dead_jobs, "MAX_WAITING", 3)
+    reporter, has_started, may_finish = dead_jobs.DeadJobReporter(), threading.Event(), threading.Event()
+    reporter.submit(lambda: has_started.set() or may_finish.wait())
+    await eventually(has_started.is_set)
+
+    with capture_logs() as logs, closing(reporter):
+        for _ in range(3 + 5):
+            reporter.submit(list)
+        may_finish.set()
+
+    assert [(line["event"], line["reports"]) for line in logs] == [("reports_dropped", count) for count in (1, 4, 5)]

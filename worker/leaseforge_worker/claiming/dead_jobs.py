@@ -2,6 +2,7 @@
 
 import logging
 import threading
+import time
 import traceback
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -9,20 +10,27 @@ from contextvars import Context
 from functools import partial
 from queue import SimpleQueue
 
+import structlog
+
 from leaseforge.core.transitions.worker import Settlement
 from leaseforge.model.carried import read_context, set_values
 from leaseforge.model.claim import Claim
 from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.model.redaction import redact_and_cut
-from leaseforge.observability import sentry
+from leaseforge.observability import log_events, sentry
 from leaseforge.observability.logging import DEAD_JOBS_LOGGER, has_program_handler
 from leaseforge_worker.jobs.error_copies import ErrorCopy, rebuild_error
 from leaseforge_worker.jobs.variables import AttemptVariables
 
+log = structlog.get_logger()
+
 MAX_WAITING = 1000
 """Further reports are dropped, because each one keeps the variables of its task in memory."""
 CLOSE_S = 2.0
-"""Time for the last reports when the worker stops, and again for Sentry to send them."""
+"""The shortest time for the last reports when the worker stops, and again for Sentry to send them."""
+_TOO_MANY = f"{MAX_WAITING:,} reports wait for a slow log handler or error tracker"
+_TOO_SLOW = "a log handler or error tracker did not finish within the drain time"
+_NOT_SENT = "Sentry did not send its events within the drain time"
 
 _Raised = BaseException | list[ErrorCopy] | None
 _Report = Callable[[], None]
@@ -39,6 +47,7 @@ class DeadJobReporter:
         self._reports: SimpleQueue[_Report | None] = SimpleQueue()
         self._lock = threading.Lock()
         self._thread: threading.Thread | None = None
+        self._submitted = self._finished = self._refused = 0
 
     def report(
         self,
@@ -57,22 +66,34 @@ class DeadJobReporter:
     def submit(self, report: _Report, variables: Context | None = None, claim: Claim | None = None) -> None:
         """Queues a function that reports a dead job. With `claim`, it gets the carried values of that job."""
         if self._reports.qsize() >= MAX_WAITING:
+            self._refused += 1
+            if self._refused % MAX_WAITING == 1:
+                log.warning(log_events.REPORTS_DROPPED, reports=self._refused, reason=_TOO_MANY)
             return
         variables = self._variables.create(claim) if variables is None else variables.copy()
         self._reports.put(partial(variables.run, _call_with_values, report, claim))
         with self._lock, suppress(RuntimeError):  # if the system refuses a thread, the next report tries again
+            self._submitted += 1
             if self._thread is None:
                 thread = threading.Thread(target=self._run, name="dead-jobs", daemon=True)
                 thread.start()
                 self._thread = thread
 
-    def close(self) -> None:
-        """Waits for the last reports and spans. Blocks: not for the event loop."""
-        if self._thread is not None:
-            self._reports.put(None)
-            self._thread.join(CLOSE_S)
-        if self._thread is not None or sentry.has_integration():
-            sentry.flush(CLOSE_S)  # the process may end without running `atexit`
+    def close(self, deadline: float = 0.0) -> None:
+        """Waits for the last reports until this monotonic time, and logs what is left. Not for the event loop."""
+        if self._thread is None:
+            if sentry.has_integration():
+                sentry.flush(CLOSE_S)  # only spans
+            return
+        self._reports.put(None)
+        self._thread.join(max(CLOSE_S, deadline - time.monotonic()))
+        if self._refused > 1:
+            log.warning(log_events.REPORTS_DROPPED, reports=self._refused, reason=_TOO_MANY)
+        if unfinished := self._submitted - self._finished:
+            log.warning(log_events.REPORTS_DROPPED, reports=unfinished, reason=_TOO_SLOW)
+        # The process may end without running `atexit`.
+        if not sentry.flush(max(CLOSE_S, deadline - time.monotonic())):
+            log.warning(log_events.REPORTS_DROPPED, reason=_NOT_SENT)
 
     def _run(self) -> None:
         while (report := self._reports.get()) is not None:
@@ -80,6 +101,7 @@ class DeadJobReporter:
                 report()
             except Exception:  # a log handler or filter of the program failed
                 traceback.print_exc(limit=-3)
+            self._finished += 1
             del report  # frees the task's variables while waiting
 
 

@@ -125,9 +125,11 @@ def test_more_429s_than_attempts_kill_no_job(assistant):
 
 
 def test_guide_limits_the_queue_and_its_jobs_have_a_cost(assistant):
-    [program] = [source for source in sources("guides/apis.md", "python") if source.startswith("# ask.py")]
-    (assistant.folder / "ask.py").write_text(program)
+    for name in ("limit.py", "ask.py"):
+        [program] = [source for source in sources("guides/apis.md", "python") if source.startswith(f"# {name}")]
+        (assistant.folder / name).write_text(program)
 
+    assert assistant.start("limit").wait() == 0
     ask = assistant.start("ask")
 
     assert (ask.wait(), ask.output()) == (0, "WHAT IS A LEASE?\n")

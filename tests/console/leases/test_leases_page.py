@@ -57,7 +57,7 @@ async def test_lease_stands_out_once_its_worker_has_missed_a_renewal(viewer, sto
 
     regions = live_regions((await viewer.get(LEASES)).text)
 
-    assert re.search(rf"default {state} .* here:1 (in .*|.* ago) at [\d:]{{8}} {job.fence}", regions["leases"])
+    assert re.search(rf"default {state} .* here:1 {job.fence} (in .*|.* ago) at [\d:]{{8}}", regions["leases"])
     assert ("here:1 has stopped renewing leases" in regions["abandoned"]) is (state != "Running")
     assert (regions["leases"].index(" default ") < regions["leases"].index(" mail ")) is (silent_s > 30)
     assert state in await viewer.text("/console/jobs?q=queue:default")

@@ -9,7 +9,7 @@ import click
 from leaseforge.model.config import seconds
 from leaseforge.model.query import STATE_NAMES
 from leaseforge.model.queue_limits import LIMIT_BOUNDS
-from leaseforge_cli.api_client.client import ApiClient, api_client, segment
+from leaseforge_cli.api_client.client import ApiClient, Refused, api_client, segment
 from leaseforge_cli.api_client.output import (
     Columns,
     SettingType,
@@ -170,7 +170,14 @@ def set_limits(name: str, reason: str | None, as_json: bool, **options: float | 
             "give at least one of --rate, --burst, --max-running, --key-limit, --key-rate and --stuck-after"
         )
     with api_client() as client:
+        debt = None
+        if changes.get("rate_per_second", "burst" in changes):
+            with contextlib.suppress(Refused):  # the queue is new, or the caller may not read it
+                debt = client.get(f"queues/{segment(name)}").get("debt")
         queue = client.send("PATCH", f"queues/{segment(name)}", body={**changes, "reason": reason}).json()
+    if debt:
+        advice = "Set a rate once for each deploy, not before each enqueue"
+        click.echo(f"warning: this forgave a debt of {duration(debt['seconds'])}. {advice}", err=True)
     if as_json:
         print_json(queue)
     else:

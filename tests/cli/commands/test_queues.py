@@ -147,7 +147,8 @@ def test_show_names_a_debt_its_job_and_the_command_that_forgives_it(run: Run, ap
 
     forgive = "queues limit cli.debt --rate 2.5"
     assert f"starts in 30m caused by ask {job['id']}, cost 4,575 to forgive it leaseforge {forgive} " in shown
-    run(*forgive.split())
+    assert "forgave a debt of 30m" in run(*forgive.split()).err
+    assert run(*forgive.split()).err == ""
     assert "forgive" not in run("queues", "show", "cli.debt").out
 
 

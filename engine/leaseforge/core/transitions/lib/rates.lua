@@ -40,6 +40,17 @@ local function gap_after(interval, cost)
   return cost and math.min(interval * cost_of(cost), MAX_DEBT_MS) or interval
 end
 
+-- If a job does not pay its whole cost, returns the units that the longest debt covers. `left` are the tokens that the
+-- job leaves in its queue's bucket, or nil without a rate.
+local function payable_cost(meta, job, left)
+  local key_rate, rate = job.key and tonumber(meta.key_rate or ''), tonumber(meta.rate or '')
+  local key_units = key_rate and key_rate * MAX_DEBT_MS / 1000
+  if key_units and cost_of(job.cost) > key_units then
+    return math.floor(key_units)
+  end
+  return left and spend_tokens(left, rate, 0) > left and math.floor(rate * MAX_DEBT_MS / 1000)
+end
+
 -- Returns the time from which the next job of a key may start, the ms for one unit, and whether a cost is stored.
 -- Nil without a rate.
 local function next_start(meta, key)
@@ -62,6 +73,12 @@ local function save_start(meta, key, rate)
   redis.call('SET', name, string.format('%.3f', rate.last), 'PX', ttl)
   if rate.cost then
     redis.call('SET', name .. '\ncost', rate.cost .. ' ' .. (meta.key_rate_at or ''), 'PX', ttl)
+    -- `configure` tells its caller if it forgives a debt.
+    local debt_until = math.ceil(rate.last + gap_after(rate.interval, rate.cost))
+    if cost_of(rate.cost) > 1 and debt_until > int_or_zero(meta.key_debt_until) then
+      meta.key_debt_until = text(debt_until)
+      redis.call('HSET', PREFIX .. 'meta', 'key_debt_until', meta.key_debt_until)
+    end
   elseif rate.had_cost then
     redis.call('DEL', name .. '\ncost')
   end

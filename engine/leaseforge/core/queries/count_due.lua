@@ -3,11 +3,11 @@
 -- Held jobs are in `scheduled` too, but their time is only that of a further check. They are left out unless there are
 -- too many to look up.
 --
--- keys guard, scheduled, retrying
+-- keys guard, meta, scheduled, retrying
 -- ARGV[1...] before_ms int rising
 -- returns the counts of scheduled jobs, the counts of retrying jobs, the number of held jobs that are not left out
 -- flags no-writes
--- uses records, settings
+-- uses records
 
 local MAX_HELD = 1000
 
@@ -39,7 +39,7 @@ local function count_due(K, A)
     end
     replies[n] = counts
   end
-  local held = int_or_zero(read_meta().held)
+  local held = int_or_zero(redis.call('HGET', K.meta, 'held'))
   if held > 0 and held <= MAX_HELD then
     leave_out_held(K, A, replies[1])
   end

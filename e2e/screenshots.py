@@ -1,7 +1,7 @@
 """Takes the pictures that README.md and docs/operations/console.md show: `make screenshots`.
 
 The overview, Leases and the workflows show the demo of `make run`. The others need a week of sample data.
-Compresses the pictures if pngquant is installed.
+Uses the font Inter (Debian: fonts-inter), and compresses the pictures with pngquant, if they are installed.
 """
 
 import shutil
@@ -85,6 +85,7 @@ def save(page: Page, name: str, *, height: int = 900) -> None:
     path = FOLDER / f"{name}.png"
     page.set_viewport_size({"width": 1440, "height": height})
     page.mouse.move(0, 0)
+    page.evaluate("document.documentElement.style.setProperty('--font', 'Inter, system-ui')")
     page.evaluate("scrollTo(0, 0)")
     page.screenshot(path=path, animations="disabled", caret="initial")
     if pngquant := shutil.which("pngquant"):

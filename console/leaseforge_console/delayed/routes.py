@@ -9,6 +9,7 @@ from litestar import Response, get
 from litestar.params import FromQuery
 
 from leaseforge.core.queries.due_times import count_due
+from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model.errors import BadInput, QueueNotFound
 from leaseforge.model.query import JobQuery, parse_query
@@ -18,7 +19,16 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import Ctx
-from leaseforge_console.delayed.views import RANGES, STEPS_S, TABS, DelayedPage, DueTimes, choose_range, tab_query
+from leaseforge_console.delayed.views import (
+    RANGES,
+    STEPS_S,
+    TABS,
+    DelayedPage,
+    DueTimes,
+    choose_range,
+    count_tab,
+    tab_query,
+)
 from leaseforge_console.jobs.argument_search import offer_search
 from leaseforge_console.jobs.query_times import field_text, resolve_typed_query
 from leaseforge_console.jobs.routes import describe_search_error, is_search, load_jobs
@@ -33,18 +43,26 @@ from leaseforge_control.live.snapshot_cache import MIN_CACHED_SIZE
 from leaseforge_control.reads.reader import SHARED, Reader
 
 INFO = PageInfo("Delayed", "delayed")
+_CACHE_S = 10
+_MANY_HELD = 1000
+"""A list reads each held job to tell it from the scheduled ones. With this many, it is cached."""
 _Data = tuple[JobList, DueTimes | None]
 
 
-async def _load_shared(store: Store, snapshot: Snapshot, *args: Any) -> _Data:
-    return await _load(Reader(store, SHARED), snapshot, *args)
+async def _load_shared(store: Store, snapshot: Snapshot, cache: TimedCache, query: JobQuery, *args: Any) -> _Data:
+    load = partial(_load, Reader(store, SHARED), snapshot, cache, query, *args)
+    if _count_held(snapshot, query) < _MANY_HELD:
+        return await load()
+    return await cache.get(("delayed jobs", query, *args), load, ttl_s=_CACHE_S)
 
 
 async def _load(
     reader: Reader, snapshot: Snapshot, cache: TimedCache, query: JobQuery, tab: str, cursor: str, seconds: int
 ) -> _Data:
     store = reader.store
-    jobs = await load_jobs(reader, snapshot, tab_query(query, tab, has_held=_count_held(snapshot, query) > 0), cursor)
+    held = _count_held(snapshot, query)
+    total = None if query.without("queue").terms or not held else count_tab(_queues_of(snapshot, query), tab)
+    jobs = await load_jobs(reader, snapshot, tab_query(query, tab, has_held=held > 0), cursor, known_total=total)
     if tab:
         return jobs, None
     sizes = {queue.name: queue.delayed for queue in snapshot.queues}
@@ -52,7 +70,11 @@ async def _load(
     read = partial(_read_due_times, store, snapshot.now, queues, seconds, sum(sizes[name] for name in queues))
     if len(queues) < MIN_CACHED_SIZE:
         return jobs, await read()
-    return jobs, await cache.get(("due times", seconds, *queues), read, ttl_s=10)
+    return jobs, await cache.get(("due times", seconds, *queues), read, ttl_s=_CACHE_S)
+
+
+def _queues_of(snapshot: Snapshot, query: JobQuery) -> list[QueueInfo]:
+    return [queue for queue in snapshot.queues if query.allows("queue", queue.name)]
 
 
 def _count_held(snapshot: Snapshot, query: JobQuery) -> int:

@@ -43,13 +43,15 @@ _MAX_EMPTY_PAGES = 10
 _Progress = Annotated[int, QueryParameter(ge=0, le=limits.MAX_OFFSET)]
 
 
-async def load_jobs(reader: Reader, snapshot: Snapshot, query: JobQuery, cursor: str) -> JobList:
-    """Reads one page, and counts the matches in each state."""
+async def load_jobs(
+    reader: Reader, snapshot: Snapshot, query: JobQuery, cursor: str, *, known_total: int | None = None
+) -> JobList:
+    """Reads one page, and counts the matches in each state. `known_total` saves counting them in a search."""
     found, counts = await asyncio.gather(
         reader.find_jobs(query, cursor=cursor or None, limit=PAGE_SIZE),
         reader.count_jobs(query.without("state").narrow(state=JobState)),
     )
-    total = found.total
+    total = known_total if found.total is None else found.total
     if total is None and counts.by_state is not None and not query.has_substates:
         total = sum(counts.by_state.get(state, 0) for state in query.states)
     elif total is None and query.values("state"):

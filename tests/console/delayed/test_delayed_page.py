@@ -7,6 +7,7 @@ import pytest
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model import limits
 from leaseforge.model.validation import new_job
 from leaseforge_console.live import find_regions
 from tests.api.support import claim_job, settle
@@ -89,12 +90,23 @@ async def test_chart_leaves_out_held_jobs_or_says_that_it_has_them(viewer, store
     for start in range(0, held, 500):
         await store.run(enqueue_jobs([new_job("echo", queue="mail", key="acme") for _ in range(held)][start:][:500]))
 
-    page = (await viewer.get(DELAYED)).text
+    page = (await viewer.get(f"{DELAYED}?q=queue:mail")).text
 
     bars = json.loads(html.unescape(re.search('data-chart="([^"]+)"', page)[1]))[-1]
     assert sum(int(bar.replace(",", "")) for bar in bars) == drawn
     assert re.search("1 job in the next hour .* Scheduled 1 ", live_regions(page)["due"])
     assert ("also include 1,001 held jobs" in page) is (held > 1000)
+
+
+async def test_job_behind_more_held_jobs_than_a_search_reads_is_listed_and_counted(viewer, store, monkeypatch):
+    monkeypatch.setattr(limits, "MAX_SEARCHED", 50)
+    later = await add(store, 2 * HOUR_MS)
+    await store.run(pause_queue("mail", key="acme"))
+    await store.run(enqueue_jobs([new_job("echo", queue="mail", key="acme") for _ in range(200)]))
+
+    assert await listed(viewer, DELAYED) == later
+    assert "Key acme Waits for its key mail" in await viewer.text(f"{DELAYED}?tab=held")
+    assert "50 of 200 jobs" in await viewer.text(f"{DELAYED}?tab=held")
 
 
 async def test_next_page_keeps_the_search(viewer, store):

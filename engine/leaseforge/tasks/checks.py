@@ -4,6 +4,7 @@ import dis
 import sys
 from collections import deque
 from collections.abc import Callable, Hashable
+from contextlib import suppress
 from itertools import pairwise
 from traceback import walk_stack
 from types import FrameType
@@ -41,7 +42,8 @@ class AttemptChecks:
         """Notes an exception that is meant to end the attempt. Call it from the constructor."""
         self._exceptions.append((error, _is_discarded(error)))
         if isinstance(error, Continue):
-            self.rollbacks = Rollbacks()
+            with suppress(Exception):  # an old Django or a half-imported SQLAlchemy must not fail the task
+                self.rollbacks = Rollbacks()
 
     def check_end(self, *, has_failed: bool, has_continued: bool) -> None:
         """Warns of exceptions that had no effect, and of a `Continue` that has undone its part."""

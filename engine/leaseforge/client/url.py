@@ -5,6 +5,7 @@ from pathlib import Path
 
 from leaseforge.features.embedded.server import EmbeddedServer
 from leaseforge.model.config import EngineSettings, read_settings
+from leaseforge.model.mistakes import warn_once
 
 DEV_REDIS_FOLDER = Path(".leaseforge/redis")
 
@@ -22,6 +23,12 @@ def chosen_url() -> str | None:
 def has_url_variable() -> bool:
     """Returns whether the environment names a Redis."""
     return bool(os.environ.get("LEASEFORGE_REDIS_URL") or os.environ.get("LEASEFORGE_REDIS_URL_FILE"))
+
+
+def warn_if_ignored(worker_url: str) -> None:
+    """Warns if only `configure` names a Redis, because `leaseforge worker` then uses another one."""
+    if configured_url not in (None, worker_url) and not has_url_variable():
+        warn_once("The worker ignores configure(url=...), and uses the default Redis. Set LEASEFORGE_REDIS_URL")
 
 
 def find_redis_url() -> str:

@@ -1,0 +1,65 @@
+"""A debt lasts until it is paid. A caller that forgives it gets a warning."""
+
+import pytest
+
+from leaseforge.core.transitions import queue_actions
+from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.model import mistakes
+from tests.engine.core.transitions.test_costs import UNIT_S, set_rate
+
+
+def test_debt_of_a_key_is_stored_until_it_is_paid(live_queue):
+    set_rate(live_queue, "key_rate")
+    live_queue.add(key="a", cost=20)
+
+    live_queue.claim_one()
+
+    for name in ("rate:a", "rate:a\ncost"):
+        assert live_queue.raw.ttl(live_queue.key(name)) > 19 * UNIT_S
+
+
+@pytest.fixture
+def warnings(caplog, monkeypatch):
+    monkeypatch.setattr(mistakes, "_logged", set())
+    monkeypatch.setattr(queue_actions, "_refilled", set())
+    return lambda text: [text in message for message in caplog.messages]
+
+
+@pytest.mark.parametrize(
+    ("limit", "cost", "changes", "is_forgiven"),
+    [
+        ("rate", 20, {"rate": 1 / UNIT_S}, True),
+        ("rate", 20, {"burst": 5}, True),
+        ("rate", None, {"rate": 1 / UNIT_S}, True),
+        ("key_rate", 20, {"key_rate": 1 / UNIT_S}, True),
+        ("rate", 20, {"rate": None}, False),
+        ("rate", 20, {"max_running": 5, "key_rate": 1}, False),
+        ("key_rate", 20, {"rate": 1}, False),
+        ("key_rate", None, {"key_rate": 1 / UNIT_S}, False),
+    ],
+)
+def test_caller_that_forgives_a_debt_warns(live_queue, warnings, limit, cost, changes, is_forgiven):
+    set_rate(live_queue, limit)
+    set_rate(live_queue, limit)
+    live_queue.add(key="a", cost=cost)
+    live_queue.claim_one()
+
+    live_queue.run(configure_queue(live_queue.name, changes))
+
+    assert warnings("once for each deploy") == [True] * is_forgiven
+
+
+def test_short_wait_of_a_busy_queue_warns_only_if_it_is_ended_again(live_queue, warnings):
+    def set_rate_while_busy():
+        later_ms = live_queue.now_ms() + 3_600_000  # the bucket does not fill before
+        live_queue.raw.hset(live_queue.key("meta"), mapping={"rate": 5, "tokens": 0.5, "tokens_at": later_ms})
+        live_queue.run(configure_queue(live_queue.name, {"rate": 5}))
+        return warnings("once for each deploy")
+
+    assert [set_rate_while_busy(), set_rate_while_busy()] == [[], [True]]
+
+
+def test_burst_without_a_rate_warns(live_queue, warnings):
+    live_queue.run(configure_queue(live_queue.name, {"burst": 5}))
+
+    assert warnings("has no rate") == [True]

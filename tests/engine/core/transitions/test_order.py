@@ -158,3 +158,20 @@ def test_hourly_check_of_held_jobs_keeps_the_time_since_which_their_line_is_bloc
     assert live_queue.job(expired).reason == "expired"
     live_queue.make_due(first)
     assert run_all(live_queue) == [first, second]
+
+
+def test_line_that_piled_up_does_not_pass_the_jobs_of_healthy_keys(live_queue):
+    live_queue.add_many(30, **ORDERED)
+    [first] = live_queue.claim(30)
+    for _ in range(40):
+        live_queue.add(key="ada")
+        live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
+    healthy = live_queue.add(key="ada")
+
+    live_queue.settle(first, Outcome.COMPLETE)
+    started = []
+    for _ in range(2):
+        started.append(live_queue.claim_one())
+        live_queue.settle(started[-1], Outcome.COMPLETE)
+
+    assert healthy in [job.id for job in started]

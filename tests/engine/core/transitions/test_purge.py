@@ -158,3 +158,26 @@ def test_a_purge_of_an_empty_queue_removes_nothing(live_queue: LiveQueue) -> Non
 def test_a_bad_queue_name_is_refused(live_queue: LiveQueue) -> None:
     with pytest.raises(BadInput):
         live_queue.run(purge_queue("no queue", sequence=1, as_of_ms=1))
+
+
+@pytest.mark.parametrize("is_held", [False, True], ids=["ready", "held"])
+def test_line_that_runs_during_a_purge_has_no_gap(live_queue: LiveQueue, is_held: bool) -> None:
+    ids = live_queue.add_many(450, key="acme", ordered=True)
+    running = list(live_queue.claim(2) + live_queue.claim(2)) if is_held else []
+    info, score, skip, ran = shown(live_queue), "-inf", 0, []
+    newer = live_queue.add(key="acme", ordered=True)
+
+    while score:
+        chunk = live_queue.run(
+            purge_call(live_queue.name, sequence=info.sequence, as_of_ms=info.as_of_ms, score=score, skip=skip)
+        )
+        score, skip = chunk.score, chunk.skip
+        for job in running:
+            live_queue.settle(job, Outcome.COMPLETE)
+            ran.append(job.id)
+        running = list(live_queue.claim(1) or live_queue.claim(1))
+
+    ran = [job_id for job_id in (*ran, *(job.id for job in running)) if job_id != newer]
+    assert ran == ids[: len(ran)]
+    assert live_queue.count("purged") == 450 - len(ran)
+    assert live_queue.state(newer) != "deleted"

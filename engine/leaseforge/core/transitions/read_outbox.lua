@@ -3,6 +3,7 @@
 -- A random sample decides how many jobs each queue gets, so that a queue that takes none does not block the others.
 -- Some workers of this layout keep no order: their jobs are returned as sampled, and the ids that they left are removed.
 -- Messages of lib/children.lua have no order either. A cancellation waits until its child has left the outbox.
+-- Cancellations are small, and a worker must see many to cancel running children last. So up to 200 come together.
 --
 -- keys guard, outbox, reports
 -- ARGV[1] limit int maximum number, 1 to 200
@@ -25,17 +26,32 @@ local function read_oldest(K, order_key, limit, entries)
   end
 end
 
+local function read_cancellations(K, entries)
+  local found = 0
+  for _, id in ipairs(redis.call('HRANDFIELD', K.outbox, 1000)) do
+    local child = found < 200 and string.match(id, '^cancel:(.*)$')
+    if child and redis.call('HEXISTS', K.outbox, child) == 0 then
+      found, entries[#entries + 1] = found + 1, redis.call('HGET', K.outbox, id)
+    end
+  end
+end
+
 local function read_outbox(K, A)
   local sample = redis.call('HRANDFIELD', K.outbox, A[1], 'WITHVALUES')
-  local entries, shares = {}, {}
+  local entries, shares, has_cancellation = {}, {}, false
   for i = 1, #sample, 2 do
     local entry = read_entry(sample[i + 1])
     local order_key = order_key_of(entry)
     if type(redis.pcall('ZSCORE', order_key, sample[i])) == 'string' then
       shares[order_key] = (shares[order_key] or 0) + 1
-    elseif entry.kind ~= 'cancel' or redis.call('HEXISTS', K.outbox, string.sub(sample[i], 8)) == 0 then
+    elseif entry.kind == 'cancel' then
+      has_cancellation = true
+    else
       entries[#entries + 1] = sample[i + 1]
     end
+  end
+  if has_cancellation then
+    read_cancellations(K, entries)
   end
   for order_key, share in pairs(shares) do
     read_oldest(K, order_key, share, entries)

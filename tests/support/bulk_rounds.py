@@ -78,7 +78,7 @@ class Runner:
             pass
         work = self.work(operation)
         sample = self.line.run(sample_jobs(work))
-        queues = [queue for queue in work.queues if work.by_queue[queue].found]
+        queues = [queue for queue in work.queues if work.by_queue[queue].has_matches]
         fields = count_fields(work.counts()) | found_fields(queues, sample, is_cut=work.is_cut)
         call = save_progress_call(
             operation.id, fields, term=self.term, before=BulkState.COLLECTING, after=BulkState.READY

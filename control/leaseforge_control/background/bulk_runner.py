@@ -186,7 +186,7 @@ class BulkRunner:
         """Stores the final count and sample. From now on the operation can be run."""
         work = active.work
         sample = await self._store.run(sample_jobs(work))
-        queues = [queue for queue in work.queues if work.by_queue[queue].found]
+        queues = [queue for queue in work.queues if work.by_queue[queue].has_matches]
         fields = found_fields(queues, sample, is_cut=work.is_cut)
         fields |= error_fields(await self._store.run(list_errors(work)), work.trial_size)
         answer = await self._save(active, BulkState.COLLECTING, BulkState.READY, **fields)

@@ -29,6 +29,7 @@ local function answer_wait(K, A)
   if job.state == 'completed' or job.state == 'cancelled' or not is_open(step) then
     return { 'too_late' }
   end
+  count_input(job.id)
   if is_skip then
     step.skipped = true
     time_out(job.id, name, step)

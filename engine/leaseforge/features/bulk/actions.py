@@ -1,7 +1,7 @@
 """Creates, lists, runs, pauses and aborts bulk operations.
 
-A new operation first collects the jobs that match its query, each with its revision. Then it can be run. It changes
-each job once, and skips jobs whose revision has changed. `rounds.py` has the rounds of the runner.
+A new operation first collects the jobs that match its query, and can then be run. It changes each job once, and skips
+jobs that have ended, left the query or were changed by another action. `rounds.py` has the rounds of the runner.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -5,7 +5,7 @@ from typing import TypeVar
 
 import msgspec
 
-from leaseforge.features.bulk.calls import OUTCOME_FIELDS
+from leaseforge.features.bulk.calls import COUNT_FIELDS
 from leaseforge.features.bulk.model import (
     BulkAction,
     BulkChange,
@@ -22,7 +22,8 @@ from leaseforge.model.errors import BadInput
 from leaseforge.model.query import parse_stored_query
 
 T = TypeVar("T")
-_NUMBERS = {name: name for name in ("total", "searched", "done", "changed", "gone")} | OUTCOME_FIELDS
+_NUMBERS = {"total": "total"} | COUNT_FIELDS
+_BY_REASON = ("failed", "changed_by_reason")
 
 
 def request_fields(order: BulkRequest) -> dict[str, str]:
@@ -47,7 +48,7 @@ def pace_fields(order: BulkRequest) -> dict[str, str]:
 def count_fields(counts: BulkCounts) -> dict[str, str]:
     """Returns the fields of the counts."""
     numbers = {field: str(getattr(counts, name)) for name, field in _NUMBERS.items()}
-    return numbers | {"failed": msgspec.json.encode(counts.failed).decode()}
+    return numbers | {name: msgspec.json.encode(getattr(counts, name)).decode() for name in _BY_REASON}
 
 
 def found_fields(queues: list[str], sample: list[BulkSample], *, is_cut: bool) -> dict[str, str]:
@@ -87,7 +88,11 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
         id=operation_id,
         order=order,
         state=state,
-        counts=BulkCounts(**numbers, failed=_decoded(fields.get("failed"), dict[str, int], {})),
+        counts=BulkCounts(
+            **numbers,
+            failed=_decoded(fields.get("failed"), dict[str, int], {}),
+            changed_by_reason=_decoded(fields.get("changed_by_reason"), dict[str, int], {}),
+        ),
         is_cut=fields.get("is_cut") == "1",
         sample=_decoded(fields.get("sample"), tuple[BulkSample, ...], ()),
         queues=_decoded(fields.get("queues"), tuple[str, ...], ()),

@@ -94,7 +94,8 @@ class BulkOperationResponse(Struct, frozen=True):
 
     In state `collecting`, `counts.total` still grows. From `ready` on, total and sample are exact. If `cut` is true,
     more jobs match than the limit of 1,000,000. `error` is the reason why it failed or stopped. `groups` are the
-    error groups that were selected in the console. If there are any, only their jobs match.
+    error groups that were selected in the console. If there are any, only their jobs match. `changed_by_reason`
+    divides `counts.skipped.changed`. `running_left_out` jobs matched, but the action cannot change a running job.
     """
 
     id: str
@@ -124,6 +125,8 @@ class BulkOperationResponse(Struct, frozen=True):
     started_at: Instant | None
     ended_at: Instant | None
     filter: dict[str, Any]
+    changed_by_reason: dict[str, int]
+    running_left_out: int
 
 
 def to_bulk_request(body: BulkOperationRequest, *, created_by: str) -> BulkRequest:
@@ -197,4 +200,6 @@ def operation_response(operation: BulkOperation) -> BulkOperationResponse:
         started_at=instant_or_none(operation.started_at),
         ended_at=instant_or_none(operation.ended_at),
         filter=compat.show_filter(order),
+        changed_by_reason=dict(counts.changed_by_reason),
+        running_left_out=counts.running,
     )

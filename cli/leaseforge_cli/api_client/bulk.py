@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from leaseforge.features.bulk.reasons import describe_refusal, describe_running, describe_skips
 from leaseforge_cli.api_client.client import ApiClient, printable
 from leaseforge_cli.api_client.output import confirm, count_of, progress_bar
 from leaseforge_cli.exit_codes import CommandFailed
@@ -28,6 +29,8 @@ def run_bulk_operation(client: ApiClient, request: Mapping[str, Any], *, yes: bo
     if operation["state"] != "ready":
         return operation
     total = operation["counts"]["total"]
+    if running := operation.get("running_left_out"):  # servers before 1.2.0 lack the field
+        click.echo(f"{describe_running(running)}: run the command again later", err=True)
     try:
         confirm(f"{request['action'].capitalize()} {count_of(total, 'job')}?", yes=yes or not total)
     except (CommandFailed, click.Abort):
@@ -41,9 +44,13 @@ def print_result(operation: Any, *, done: str) -> None:
     """Prints the counts, with `done` as the verb. Raises CommandFailed if matching jobs remain."""
     counts, state = operation["counts"], operation["state"]
     click.echo(f"{done} {counts['done']:,} of {count_of(counts['total'], 'job')}")
-    if skipped := sum(counts["skipped"].values()):
-        click.echo(f"skipped {count_of(skipped, 'job')}: changed or deleted meanwhile")
-    problems = [f"{count_of(count, 'job')} not {done} ({kind})" for kind, count in counts["failed"].items()]
+    skipped, by_reason = counts["skipped"], operation.get("changed_by_reason", {})
+    for reason, count in describe_skips(skipped["changed"], by_reason, skipped["gone"]).items():
+        click.echo(printable(f"skipped {count_of(count, 'job')}: {reason}"))
+    problems = [
+        f"{count_of(count, 'job')} not {done} ({kind}): {describe_refusal(kind)}"
+        for kind, count in counts["failed"].items()
+    ]
     if state != "done":
         problems.append(operation["error"] or state)
     if operation["cut"]:

@@ -38,7 +38,9 @@ def read_request(form: FormData, user: str) -> BulkRequest | None:
         return BulkRequest(actions[0], query, user)
     if ids := form.values("id", limit=limits.MAX_OPERATION_IDS):
         # Other filters, such as a time range, could drop jobs that the user has selected.
-        query = JobQuery().narrow(queue=query.values("queue") or None, state=query.values("state") or None, id=ids)
+        # The states stay, so that a selection of waiting jobs stops no running one.
+        states = JobQuery(tuple(term for term in query.terms if term.name == "state"))
+        query = states.narrow(queue=query.values("queue") or None, id=ids)
         return BulkRequest(actions[0], query, user)
     if groups := tuple(map(_read_group, form.values("group", limit=limits.MAX_OPERATION_GROUPS))):
         query = query.narrow(queue=[each.queue for each in groups], group=[each.group for each in groups])

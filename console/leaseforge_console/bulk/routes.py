@@ -42,6 +42,7 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console import htmx, undo
 from leaseforge_console.bulk import forms, views
+from leaseforge_console.bulk.effects import describe_effects
 from leaseforge_console.bulk.views import OperationView
 from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import Ctx, RequestContext
@@ -279,9 +280,6 @@ async def _render_run(
     ctx: RequestContext, view: OperationView, form: FormData | None, errors: dict[str, str]
 ) -> Response[str]:
     operation = view.operation
-    effect = views.WORDING[operation.order.action][2]
-    if operation.order.action is BulkAction.DELETE:
-        effect = undo.CANNOT_UNDO if view.is_deletion_final else undo.CAN_UNDO
     snapshot, risk = await ctx.snapshot(), []
     keys = operation.order.query.values("group")
     is_one_error = operation.order.action in REPLAY_ACTIONS and len(keys) == len(operation.queues) == 1
@@ -290,7 +288,6 @@ async def _render_run(
     examples = await ctx.reader.run(list_examples(operation))
     page = views.RunDialog(
         view,
-        effect,
         risk,
         examples[:MAX_EXAMPLES],
         forms.shown_pace(operation, form),
@@ -306,7 +303,7 @@ async def _render_run(
 
 async def _find_warnings(store: Store, operation: BulkOperation, snapshot: Snapshot) -> list[tuple[str, str]]:
     """Returns the title and the text of each reason not to run these jobs now."""
-    warnings = []
+    warnings = describe_effects(operation)
     if operation.order.action is BulkAction.PROMOTE:
         jobs, is_complete = await store.run(list_retrying(operation))
         if count := await store.run(count_last_attempts(jobs)):

@@ -400,7 +400,7 @@ async def test_run_now_in_an_outage_warns_of_last_attempts_and_tries_ten_first(o
         assert re.search(r'value="trial"\s+checked', dialog)
 
         await operator.submit(f"{path}/run", how="trial", rate="1000")
-        await eventually(lambda: text_with(operator, path, "Test run: 10 failed, 30 left."))
+        await eventually(lambda: text_with(operator, path, "Tried 10 first: 10 failed, 30 left."))
         assert await has_counts(retrying=30, dead=10)
         assert "30 jobs are on their last attempt" in await operator.text(f"{path}/run")
 

@@ -167,7 +167,7 @@ async def create_operation(ctx: Ctx, bulk_wakeup: NamedDependency[WakeupEvent]) 
         return ctx.refuse(ctx.current_page(), "Select at least one job.")
     if job_id := forms.read_only_job(form):
         verb = BulkAction.DELETE if request.action is BulkAction.ERASE else request.action
-        return _open_dialog(ctx, f"{HOME}/jobs/{job_id}/{verb}")
+        return _open_dialog(ctx, f"{HOME}/jobs/{job_id}/{verb}{'?state=dead' if request.is_move_of_dead_jobs else ''}")
     if name := forms.CHANGE_FIELDS.get(request.action):
         if not (value := form.text(name)):
             return await _render_new(ctx, request)

@@ -45,7 +45,7 @@ from leaseforge_control.reads.reader import SHARED, Reader
 INFO = PageInfo("Delayed", "delayed")
 _CACHE_S = 10
 _MANY_HELD = 1000
-"""A list reads each held job to tell it from the scheduled ones. With this many, it is cached."""
+"""A list reads each held job to leave it out. With this many, the list is cached."""
 _Data = tuple[JobList, DueTimes | None]
 
 

@@ -24,7 +24,7 @@ from leaseforge_console.live import LivePage
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import leases as actions
 from leaseforge_control.jobs.arguments import add_arguments
-from leaseforge_control.jobs.leases import LeaseFilter, describe_leases, find_silent_workers
+from leaseforge_control.jobs.leases import LeaseFilter, describe_leases, find_unresponsive_workers
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.live.snapshot_cache import CACHE_S
@@ -50,8 +50,8 @@ async def _load(
     else:
         running = await cache.get("running jobs", lambda: store.run(plan), ttl_s=CACHE_S)
     matches = chosen.apply(running, snapshot.workers)
-    if silent := find_silent_workers(snapshot):
-        matches.sort(key=lambda job: job.worker not in silent)
+    if unresponsive := find_unresponsive_workers(snapshot):
+        matches.sort(key=lambda job: job.worker not in unresponsive)
     offset = offset if 0 <= offset < len(matches) else 0
     jobs = await store.run(read_running_jobs(matches[offset : offset + views.PAGE_SIZE]))
     leases = await store.run(describe_leases(await store.run(add_arguments(jobs)), snapshot))
@@ -67,7 +67,7 @@ async def list_leases(
     worker: FromQuery[str] = "",
     offset: FromQuery[int] = 0,
 ) -> Response[Any]:
-    """Lists the running jobs: those of silent workers first, then the longest running."""
+    """Lists the running jobs: those of unresponsive workers first, then the longest running."""
     chosen = LeaseFilter(*(text.strip()[:MAX_TEXT] for text in (queue, job_type, worker)))
     live_page = LivePage(Topic(_load, (ctx.console.cache, chosen, offset)), PageInfo("Leases", "leases"), views.build)
     return await ctx.render_live("leases/index.html", live_page)

@@ -39,7 +39,7 @@ class LeaseInfo:
     usual: UsualTime | None
     is_stuck: bool
     left_s: float | None = None
-    is_worker_silent: bool = False
+    is_worker_unresponsive: bool = False
 
     @property
     def holder(self) -> str:
@@ -54,7 +54,7 @@ class LeaseInfo:
     @property
     def is_late(self) -> bool:
         """True if the worker has not renewed the lease in time."""
-        if self.worker and self.is_worker_silent and self.left_s is not None:
+        if self.worker and self.is_worker_unresponsive and self.left_s is not None:
             return self.left_s < _late_after_s(self.worker)
         return self.is_expired
 
@@ -77,7 +77,7 @@ def _late_after_s(worker: WorkerInfo) -> float:
     return worker.ttl_ms / 2000
 
 
-def find_silent_workers(snapshot: Snapshot) -> set[str]:
+def find_unresponsive_workers(snapshot: Snapshot) -> set[str]:
     """Returns the ids of the workers that have missed a renewal or have crashed."""
     return {
         worker.id
@@ -97,7 +97,7 @@ def describe_leases(jobs: Sequence[Job], snapshot: Snapshot) -> Plan[list[LeaseI
     usual_times = yield from get_usual_times((job.queue for job in jobs), snapshot.now)
     workers = {worker.id: worker for worker in snapshot.workers}
     queues = {queue.name: queue for queue in snapshot.queues}
-    silent = find_silent_workers(snapshot)
+    unresponsive = find_unresponsive_workers(snapshot)
     leases = []
     for job in jobs:
         usual = usual_times.of(job.queue, job.type)
@@ -105,5 +105,5 @@ def describe_leases(jobs: Sequence[Job], snapshot: Snapshot) -> Plan[list[LeaseI
         is_stuck = job.queue in queues and running_s >= stuck_after_s(queues[job.queue], usual)
         left_s = (job.lease.expires_at - snapshot.now).total_seconds() if job.lease else None
         worker = workers.get(job.worker or "")
-        leases.append(LeaseInfo(job, worker, running_s, usual, is_stuck, left_s, job.worker in silent))
+        leases.append(LeaseInfo(job, worker, running_s, usual, is_stuck, left_s, job.worker in unresponsive))
     return leases

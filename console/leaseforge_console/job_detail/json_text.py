@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 import msgspec
 
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.json_depth import MAX_JSON_DEPTH, is_too_deep
 from leaseforge.model.redaction import MASK
 from leaseforge_console.json_tokens import print_lines, tokens
@@ -146,6 +147,17 @@ def restored(text: str, values: tuple[str, ...]) -> tuple[str, Fault | None]:
             parts += (text[offset : token.start], value)
             offset = token.end
     return "".join((*parts, text[offset:])), None
+
+
+def find_mask(text: str) -> Fault | None:
+    """Returns an error if a value is still masked, as in a payload that was copied from a page."""
+    return restored(text, ())[1]
+
+
+def check_unmasked(text: str, field: str) -> None:
+    """Raises BadInput for the error of `find_mask`."""
+    if fault := find_mask(text):
+        raise BadInput([FieldProblem(field, str(fault).removesuffix("."))])
 
 
 def _secrets(text: str) -> Iterator[tuple[int, int]]:

@@ -16,6 +16,7 @@ from leaseforge.model.validation import new_job
 from leaseforge_console import edits
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData
+from leaseforge_console.job_detail.json_text import check_unmasked
 from leaseforge_console.schedules.views import MISSED, OVERLAP, ScheduleView
 from leaseforge_control.masking import is_json, shown
 
@@ -95,6 +96,7 @@ class ScheduleForm:
                 msgspec.json.decode(payload)
             except (msgspec.DecodeError, RecursionError) as error:
                 raise BadInput([FieldProblem("payload", f"must be JSON ({error})")]) from None
+            check_unmasked(self.values["payload"], "payload")
             job = replace(job, payload=payload, content_type="application/json", search=())
         return replace(job, type=self.values["type"])
 

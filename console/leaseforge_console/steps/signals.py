@@ -12,7 +12,7 @@ from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.steps import MAX_VALUE_BYTES, Step
 from leaseforge.model.typed_text import trim, unquote
 from leaseforge.model.value_shapes import read_shape
-from leaseforge_console.job_detail.json_text import find_json_error
+from leaseforge_console.job_detail.json_text import check_unmasked, find_json_error
 from leaseforge_console.payloads import visible
 
 _CONTAINERS = (inspect.AnyType, inspect.CollectionType, inspect.TupleType, inspect.DictType, inspect.TypedDictType)
@@ -72,6 +72,7 @@ def read_signal(typed: str, step: Step) -> bytes:
         raise _bad_value(f"{expected}. {problem}" if problem else expected)
     if len(value) > MAX_VALUE_BYTES:
         raise _bad_value(f"must be at most {MAX_VALUE_BYTES:,} bytes")
+    check_unmasked(value.decode(), "value")
     return value
 
 

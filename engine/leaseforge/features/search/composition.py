@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from leaseforge.core.queries.queues import get_queue
+from leaseforge.model import limits
 from leaseforge.model.decoding import int_or_zero, read_tags
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
@@ -14,6 +15,7 @@ from leaseforge.store.call import Call, Plan, script_call
 SAMPLE_SIZE = 400
 """With this many jobs, a share is within 5 percentage points in 19 of 20 samples."""
 MAX_SHARES = 20
+RECENT_TYPE_MS = 7 * 86_400_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +76,12 @@ def composition_call(queue: str, state: JobState) -> Call[Composition]:
     return script_call(
         "read_composition", queue, (("state", state.value), ("limit", SAMPLE_SIZE)), read, set=queue_key(queue, state)
     )
+
+
+def job_types_call(queue: str) -> Call[list[str]]:
+    """Reads the sorted names of the types that have unfinished jobs in a queue, or ran there in the last week."""
+    args = (("within_ms", RECENT_TYPE_MS), ("limit", limits.MAX_SEARCHED))
+    return script_call("read_job_types", queue, args, lambda raw: sorted({n.decode(errors="replace") for n in raw}))
 
 
 def _shares(counts: Mapping[str, int], counted: int, total: int) -> tuple[Share, ...]:

@@ -1,6 +1,7 @@
 """Dialogs and forms that pause, resume, purge and configure a queue."""
 
 import hmac
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from typing import Any
@@ -9,8 +10,8 @@ from urllib.parse import urlencode
 from litestar import Response, get, post
 from litestar.params import FromPath
 
-from leaseforge.core.queries.queues import QueueInfo, get_queue
-from leaseforge.features.search.composition import composition_call
+from leaseforge.core.queries.queues import QueueInfo, get_queue, read_each
+from leaseforge.features.search.composition import composition_call, job_types_call
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobState
 from leaseforge.model.times import parse_local_time
@@ -147,6 +148,12 @@ async def change_settings(ctx: Ctx, queue: FromPath[str]) -> Response[Any]:
     return ctx.redirect(f"{HOME}/queues/{queue}", f"Saved the settings of {queue}.")
 
 
+async def read_job_types(ctx: RequestContext, queues: Sequence[str]) -> dict[str, list[str]]:
+    """Returns the job types that a pause stops, by queue. A damaged key must not prevent the pause."""
+    replies = await ctx.store.run(read_each(queues, job_types_call, lambda *_: []))
+    return dict(zip(queues, replies, strict=True))
+
+
 async def _check_key_has_jobs(ctx: RequestContext, queue: str, key: str) -> str:
     """Returns a warning if the paused key holds no job, because any text can be paused."""
     paused = (await ctx.store.run(get_queue(queue))).find_pause(key)
@@ -202,7 +209,8 @@ async def _render_pause(
     end = info.paused_until if key is None else pause and pause.until
     if end and not until:
         until = time_input(end)
-    values = {"until": until, "key": key, "pause": pause, "asks_for_key": asks_for_key, "errors": errors}
+    values: dict[str, object] = {"until": until, "key": key, "pause": pause, "errors": errors}
+    values |= {"asks_for_key": asks_for_key, "types": await read_job_types(ctx, [queue] if key is None else [])}
     return await _render_dialog(ctx, "queues/confirm_pause.html", "pause", info, " ".join(errors.values()), **values)
 
 

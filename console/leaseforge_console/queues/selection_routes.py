@@ -17,10 +17,14 @@ from leaseforge_console.flash import Flash
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.queues import views
+from leaseforge_console.queues.action_routes import read_job_types
 from leaseforge_console.selection import act_on_each, find_all_matches, list_path, query_form, read_until
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import queues as actions
 from leaseforge_control.actions.context import ActionContext
+
+MAX_DESCRIBED_QUEUES = 20
+"""The dialog names the job types of this many queues."""
 
 
 @get("/selected-queues", **confirms(catalog.QUEUE_PAUSE))
@@ -98,7 +102,9 @@ async def _render_dialog(
     for queue in queues:
         if queue.paused:
             pauses.setdefault(_identify_pause(queue), []).append(queue)
-    page = {"queues": queues, "pauses": pauses, "form": form, "error": error}
+    to_pause = [queue.name for queue in queues if verb == "pause" and not queue.paused]
+    types = await read_job_types(ctx, to_pause[:MAX_DESCRIBED_QUEUES])
+    page = {"queues": queues, "pauses": pauses, "types": types, "form": form, "error": error}
     info = PageInfo(f"{verb.capitalize()} queues", "queues")
     template = "queues/confirm_pause_selection.html" if verb == "pause" else "queues/confirm_resume_selection.html"
     return await ctx.render_dialog(template, page, info, status=422 if error else 200)

@@ -12,7 +12,7 @@ from leaseforge_control.incidents.model import Action, Incident, jobs_unit
 
 _DOING = {
     JobState.RUNNING: "is still running",
-    JobState.READY: "waits for a worker",
+    JobState.READY: "waits to start",
     JobState.RETRYING: "waits for a retry",
 }
 
@@ -71,10 +71,14 @@ def _blocked_schedule(blocked: BlockedSchedule) -> Incident:
 def _blocked_lines(lines: BlockedLines) -> Incident:
     """Leaves out the names of the keys, because alerts send this text elsewhere."""
     job, is_one = lines.job, lines.keys == 1
+    cause = f"{'Its first job' if is_one else 'The job that has blocked longest'}, {_describe(job)}."
+    if count := lines.waiting_for_unordered:
+        subject = "It" if is_one else f"In {count} of these keys, the first job"
+        cause += f" {subject} cannot start while unordered jobs with the same key run. Give those another key."
     return Incident(
         "line_blocked",
         f"{'An ordered key is' if is_one else f'{lines.keys} ordered keys are'} blocked in {job.queue}",
-        f"{'Its first job' if is_one else 'The job that has blocked longest'}, {_describe(job)}.",
+        cause,
         _open_job(job),
         queue=job.queue,
         subject=job.type,

@@ -120,7 +120,7 @@ async def test_schedule_is_blocked_from_the_third_run_that_waits(store, redis_cl
     assert await find(store) == []
 
 
-@pytest.mark.parametrize(("is_running", "doing"), [(True, "is still running"), (False, "waits for a worker")])
+@pytest.mark.parametrize(("is_running", "doing"), [(True, "is still running"), (False, "waits to start")])
 async def test_batch_stalls_an_hour_after_its_last_change(store, redis_client, is_running, doing):
     member, then = new_job("echo", queue="mail"), new_job("report")
     await store.run(create_batch([member], then))
@@ -231,3 +231,23 @@ async def test_long_first_attempt_blocks_its_line_only_when_it_is_stuck(store, e
     assert await find(store, after_s=700) == []
     [incident] = await find(store, after_s=3000)
     assert incident.cause.endswith("95% end within 5 min. An ordered key is blocked in events.")
+
+
+@pytest.mark.parametrize(("ordered", "other_lines"), [(1, 0), (3, 0), (1, 1)])
+async def test_unordered_jobs_that_keep_a_line_from_starting_are_named(store, events, ordered, other_lines):
+    for _ in range(other_lines):
+        block_key(events, "bolt")
+    events.add("report", key="acme")
+    running = events.claim_one()
+    events.add_many(ordered, key="acme", ordered=True)
+    for _ in range(2):  # the next report starts before the last one ends
+        events.add("report", key="acme")
+        running, ended = events.claim(5)[0], running
+        events.settle(ended, Outcome.COMPLETE)
+    events.sweep()
+    await store.run(configure_queue("events", {"stuck_after_ms": 60_000}))
+
+    [incident] = [each for each in await find(store, after_s=61) if each.kind == "line_blocked"]
+
+    subject = "In 1 of these keys, the first job" if other_lines else "has not started. It"
+    assert f"{subject} cannot start while unordered jobs with the same key run." in incident.cause

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, NamedTuple
 
 from leaseforge.core.queries.jobs import job_call, list_jobs
 from leaseforge.core.queries.queues import QueueInfo, read_each
@@ -53,12 +53,26 @@ class BlockedSchedule:
 
 @dataclass(frozen=True, slots=True)
 class BlockedLines:
-    """The ordered keys of a queue that do not advance, up to 200. `job` has blocked its key longest."""
+    """The ordered keys of a queue that do not advance, up to 200. `job` has blocked its key longest.
+
+    `waiting_for_unordered` counts the keys whose first job cannot start, because their unordered jobs are running.
+    """
 
     job: Job
     since: datetime
     keys: int
     held: int
+    waiting_for_unordered: int = 0
+
+
+class LineRow(NamedTuple):
+    """One blocked line, as the script's header describes it."""
+
+    job_id: str
+    held: int
+    since: datetime
+    is_first_attempt: bool
+    waits_for_unordered: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,23 +160,18 @@ def _find_blocked_lines(queues: Sequence[QueueInfo], stuck_ids: set[str], now: d
     )
     found = []
     for queue, reply in zip(after_s, replies, strict=True):
-        rows = [
-            (job, held, since)
-            for job, held, since, is_first_attempt in reply
-            if not is_first_attempt or job in stuck_ids
-        ]
-        if rows:
-            job_id, _, since = rows[0]
-            if job := (yield from job_call(queue, job_id, content=False)):
-                found.append(BlockedLines(job, since, len(rows), sum(held for _, held, _ in rows)))
+        rows = [row for row in reply if not row.is_first_attempt or row.job_id in stuck_ids]
+        if rows and (job := (yield from job_call(queue, rows[0].job_id, content=False))):
+            held, waiting = sum(row.held for row in rows), sum(row.waits_for_unordered for row in rows)
+            found.append(BlockedLines(job, rows[0].since, len(rows), held, waiting))
     return found
 
 
-def blocked_lines_call(queue: str, blocked_by: datetime) -> Call[list[tuple[str, int, datetime, bool]]]:
-    """Reads the lines that have not advanced since `blocked_by`. The script's header names the values."""
+def blocked_lines_call(queue: str, blocked_by: datetime) -> Call[list[LineRow]]:
+    """Reads the lines that have not advanced since `blocked_by`."""
 
-    def read(raw: Sequence[Any]) -> list[tuple[str, int, datetime, bool]]:
-        return [(job.decode(), held, datetime_or_epoch(ms), bool(is_first)) for job, held, ms, is_first in raw]
+    def read(raw: Sequence[Any]) -> list[LineRow]:
+        return [LineRow(job.decode(), held, datetime_or_epoch(ms), *map(bool, flags)) for job, held, ms, *flags in raw]
 
     return script_call("read_blocked_lines", queue, (("blocked_by", round(blocked_by.timestamp() * 1000)),), read)
 

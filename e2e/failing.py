@@ -13,6 +13,11 @@ async def send_sms(outage_file: str) -> None:
         raise ConnectionError("sms.example.com does not answer")
 
 
+@task
+async def reset_password() -> None:
+    """Shares a queue with `send_sms`."""
+
+
 @task(max_attempts=1)
 async def render_invoice() -> None:
     """Fails on a worker that was started with a full disk."""

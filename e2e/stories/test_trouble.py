@@ -36,16 +36,17 @@ def start_worker(product, queues, **env):
 
 
 def test_provider_is_down_and_three_hundred_jobs_wait_to_retry(visit, site):
-    """The cause takes no click. A pause comes first, and Run now starts with a trial."""
+    """The first button leaves the queue's other type running. A pause names it, and Run now starts with a trial."""
     outage = site.folder / "outage"
     outage.touch()
     console = visit(at=site)
     page = console.page
 
     enqueue(site, "sms", count=300, type=failing.send_sms.name, payload={"outage_file": str(outage)})
+    enqueue(site, "sms", count=20, type=failing.reset_password.name, payload={})
 
     incident = page.locator(".incident").filter(has_text="send_sms is failing")
-    expect(incident).to_contain_text("300 of 300 attempts failed", timeout=60_000)
+    expect(incident).to_contain_text("300 of its 300 attempts failed", timeout=60_000)
     expect(incident).to_contain_text("ConnectionError: sms.example.com does not answer")
     expect(incident).to_contain_text("300 jobs wait to retry")
     console.watch.check()
@@ -54,7 +55,17 @@ def test_provider_is_down_and_three_hundred_jobs_wait_to_retry(visit, site):
         expect(page.locator("#main")).to_contain_text("send_sms is failing", timeout=60_000)
         console.watch.check_widths()
 
+    incident.locator(".actions > *").first.click()
+    expect(console.heading()).to_have_text("Jobs")
+    expect(page.locator("#main")).to_contain_text("ConnectionError: sms.example.com does not answer")
+    enqueue(site, "sms", type=failing.reset_password.name, payload={})
+    eventually_sync(lambda: count(site, "sms", JobState.COMPLETED) == 21, within_s=60)
+
+    console.go_to("Overview")
+    incident.get_by_label("Actions for send_sms").click()
     incident.get_by_role("link", name="Pause queue…").click()
+    expect(console.dialog).to_contain_text("2 job types stop: reset_password, send_sms")
+    console.watch.check()
     console.dialog.get_by_role("button", name="Pause", exact=True).click()
     expect(incident).to_contain_text("The queue is paused.")
 
@@ -69,7 +80,7 @@ def test_provider_is_down_and_three_hundred_jobs_wait_to_retry(visit, site):
     page.get_by_role("link", name="Run the other 290…").click()
     console.dialog.get_by_role("button", name="Run 290").click()
 
-    eventually_sync(lambda: count(site, "sms", JobState.COMPLETED) == 300, within_s=60)
+    eventually_sync(lambda: count(site, "sms", JobState.COMPLETED) == 321, within_s=60)
     console.go_to("Overview")
     expect(incident).to_have_count(0, timeout=60_000)
 

@@ -12,13 +12,12 @@ from leaseforge_control.incidents.model import (
     ERROR_WINDOW,
     MANY_FAILURES,
     Action,
-    FailingType,
     Incident,
     Signals,
     jobs_unit,
     search_path,
 )
-from leaseforge_control.incidents.outages import describe_outage, mostly_fails
+from leaseforge_control.incidents.outages import describe_outage
 from leaseforge_control.incidents.suspects import Reports, collect_reports, find_suspect, name_suspect, recall_suspect
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -38,9 +37,10 @@ def check_errors(snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:
         elif _has_recent_dead_jobs(group, snapshot.now):
             yield _crashing_jobs(group) if group.kind == "poison" else _rejected_jobs(group, snapshot)
     reports = collect_reports(snapshot)
+    paused = {queue.name for queue in snapshot.queues if queue.paused}
     for key in dict.fromkeys([*by_type, *signals.failing_types, *reports]):
         if incident := _check_type(*key, by_type[key], reports.get(key, ()), snapshot, signals):
-            yield incident
+            yield _name_pause(incident) if incident.queue in paused else incident
 
 
 def find_spikes(groups: Sequence[ErrorGroup], now: datetime) -> list[tuple[str, str]]:
@@ -81,15 +81,12 @@ def _check_type(
     if (queue, job_type) in signals.successful_retries and not incident.groups and not (failing and failing.died):
         cause = f"{incident.cause} Jobs that failed complete at a later attempt."
         return replace(incident, cause=cause, is_critical=False, has_successful_retries=True)
-    return _advise_pause(incident, failing, snapshot) if failing else incident
+    return incident
 
 
-def _advise_pause(incident: Incident, failing: FailingType, snapshot: Snapshot) -> Incident:
-    """A pause helps while most attempts fail and further jobs wait."""
-    if any(queue.paused for queue in snapshot.queues if queue.name == incident.queue):
-        return replace(incident, cause=f"{incident.cause} The queue is paused.", is_fixed=False)
-    is_failing = mostly_fails(failing.attempts) and not failing.has_stopped
-    return replace(incident, should_pause=is_failing and bool(failing.retrying or failing.ready))
+def _name_pause(incident: Incident) -> Incident:
+    """A paused queue runs nothing, so it cannot show that the failures have stopped."""
+    return replace(incident, cause=f"{incident.cause} The queue is paused.", is_paused=True, is_fixed=False)
 
 
 def _check_failures(
@@ -106,7 +103,7 @@ def _check_failures(
     outage, died = failing.outage, failing.died
     of_outage = [group for group in recent if group.kind in outage.kinds and not group.is_known]
     if not incident and of_outage and died >= (MANY_FAILURES if outage.has_unfinished else 1):
-        cause = f"Most attempts failed in {queue}, with an error that has occurred before."
+        cause = f"Most of its attempts failed in {queue}, with an error that has occurred before."
         incident = replace(
             _failed_jobs(of_outage), cause=cause, count=died, unit=jobs_unit(died, "failed"), since=outage.since
         )
@@ -119,7 +116,9 @@ def _check_failures(
         cause = f"{waiting.cause} {count:,} {'job is' if count == 1 else 'jobs are'} dead."
         return replace(waiting, cause=cause, groups=incident.groups)
     cause = f"{incident.cause} {failing.retrying:,} {waiting.unit}." if failing.retrying else incident.cause
-    return replace(incident, cause=cause, is_critical=True, outage=outage)
+    if outage.error != incident.error and all(group.last_at <= outage.last_at for group in recent):
+        incident = replace(incident, latest_error=outage.error)
+    return replace(incident, cause=cause, is_critical=True, outage=outage, is_fixed=waiting.is_fixed)
 
 
 def _name_children(incident: Incident, groups: Sequence[ErrorGroup], signals: Signals) -> Incident:
@@ -135,6 +134,7 @@ def _has_recent_dead_jobs(group: ErrorGroup, now: datetime) -> bool:
 def _failed_jobs(groups: Sequence[ErrorGroup]) -> Incident:
     """Describes error groups of one job type. The first is the largest."""
     largest, count = groups[0], sum(group.size for group in groups)
+    latest = max(groups, key=lambda group: group.last_at)
     errors = "New error" if len(groups) == 1 else f"{len(groups)} new errors"
     path = search_path("/failed", queue=largest.queue, type=largest.type)
     return Incident(
@@ -146,6 +146,7 @@ def _failed_jobs(groups: Sequence[ErrorGroup]) -> Incident:
         queue=largest.queue,
         subject=largest.type,
         error=largest.title,
+        latest_error=latest.title if latest.title != largest.title else "",
         count=count,
         unit=jobs_unit(count, "failed"),
         since=min(group.first_at for group in groups),

@@ -75,8 +75,9 @@ class Suspect:
 class Outage:
     """A time in which most attempts of a job type failed. The incident keeps it, because statistics move on.
 
-    `last_at` is its latest failure, and `kinds` are its kinds of error. `dead_before` is the number of the type's jobs
-    that were dead at its start. `has_unfinished` is true if a job that failed in it has not ended yet.
+    `last_at` and `error` are those of its latest failure, and `kinds` are its kinds of error. `dead_before` is the
+    number of the type's jobs that were dead at its start. `has_unfinished` is true if a job that failed in it has not
+    ended yet.
     """
 
     since: datetime
@@ -91,14 +92,14 @@ class Outage:
 class Incident:
     """One open problem. `title` and `cause` are plain text.
 
-    `subject` is the job type, schedule, batch or Redis server. `error` is job data: show it only with the
-    permission of `action`.
+    `subject` is the job type, schedule, batch or Redis server. `latest_error` is set if jobs now fail with another
+    error than `error`. Both are job data: show them only with the permission of `action`.
 
     `count` is a number of `unit`. `groups` are the keys of the error groups whose dead jobs can be retried.
     `can_run_now` means that most of its jobs wait to retry.
 
-    For a failing type, `should_pause` means that its jobs are using up their attempts, `is_fixed` that the failures
-    have stopped, and `has_successful_retries` that its failed jobs complete without help.
+    For a failing type, `is_paused` means that its queue is paused, `is_fixed` that the failures have stopped, and
+    `has_successful_retries` that its failed jobs complete without help.
     """
 
     kind: str
@@ -110,6 +111,7 @@ class Incident:
     worker: str = ""
     subject: str = ""
     error: str = ""
+    latest_error: str = ""
     count: int | None = None
     unit: str = ""
     since: datetime | None = None
@@ -117,19 +119,22 @@ class Incident:
     can_run_now: bool = False
     outage: Outage | None = None
     suspect: Suspect | None = None
-    should_pause: bool = False
+    is_paused: bool = False
     is_fixed: bool = False
     has_successful_retries: bool = False
 
     @property
-    def remedy(self) -> Literal["quiet", "pause", "run_now", "retry", ""]:
-        """The action to offer first. "Run now" uses up attempts, so it needs a sign that they will succeed."""
+    def remedy(self) -> Literal["quiet", "run_now", "retry", ""]:
+        """The action to offer first. It changes only what the incident names, so it is never the pause of a queue.
+
+        Running jobs again uses up their attempts. So during an outage it needs a sign that they will succeed.
+        """
         if self.suspect and self.suspect.running_ids:
             return "quiet"
-        if self.should_pause:
-            return "pause"
+        if self.outage and self.outage.has_unfinished and not self.is_fixed:
+            return ""
         if self.can_run_now:
-            return "run_now" if self.is_fixed else ""
+            return "run_now"
         return "retry" if self.retry_query else ""
 
     @property
@@ -225,13 +230,12 @@ class Expired:
 
 @dataclass(frozen=True, slots=True)
 class FailingType:
-    """A job type in an outage. `retrying` and `ready` count all its jobs, `died` those that the outage killed."""
+    """A job type in an outage. `retrying` counts all its retrying jobs, `died` those that the outage killed."""
 
     attempts: Attempts
     outage: Outage
     retrying: int
     died: int = 0
-    ready: int = 0
 
     @property
     def has_stopped(self) -> bool:

@@ -46,7 +46,7 @@ _UNFINISHED = (JobState.RETRYING, JobState.READY, JobState.RUNNING)
 def find_failing_types(snapshot: Snapshot, groups: Sequence[ErrorGroup]) -> Plan[dict[tuple[str, str], FailingType]]:
     """Reads nothing for a type that has neither a recent error nor an open incident."""
     errors: defaultdict[tuple[str, str], list[ErrorGroup]] = defaultdict(list)
-    for group in sorted(groups, key=lambda group: -sum(group.hourly[-2:])):
+    for group in sorted(groups, key=lambda group: group.last_at, reverse=True):
         if not group.is_polling and snapshot.now - group.last_at < WINDOW:
             errors[group.queue, group.type].append(group)
     followed = _recall_outages(snapshot)
@@ -75,7 +75,7 @@ def find_failing_types(snapshot: Snapshot, groups: Sequence[ErrorGroup]) -> Plan
             # Like any other failure with an old error, its dead jobs open no incident once the type works again.
             is_over = snapshot.now - outage.last_at >= ERROR_WINDOW or attempts.completed > attempts.errors
             if outage.has_unfinished or (died and not is_over):
-                found[key] = FailingType(attempts, outage, counts[JobState.RETRYING], died, counts[JobState.READY])
+                found[key] = FailingType(attempts, outage, counts[JobState.RETRYING], died)
     return dict(sorted(found.items()))
 
 
@@ -119,10 +119,11 @@ def _advance(
 
 
 def _add_errors(outage: Outage, errors: Sequence[ErrorGroup], now: datetime) -> Outage:
+    """`errors` start with the latest one. After a deploy, that is the error that jobs have now."""
     if not errors:
         return replace(outage, last_at=now)
     kinds = tuple(dict.fromkeys([*(group.kind for group in errors), *outage.kinds]))[:MAX_KINDS]
-    return replace(outage, last_at=max(group.last_at for group in errors), kinds=kinds, error=errors[0].title)
+    return replace(outage, last_at=errors[0].last_at, kinds=kinds, error=errors[0].title)
 
 
 def _needs_search(outage: Outage, attempts: Attempts, counts: Counter[JobState]) -> bool:
@@ -153,12 +154,12 @@ def _search_unfinished(queue: str, job_type: str, counts: Counter[JobState], out
 def describe_outage(queue: str, job_type: str, failing: FailingType, deploys: Sequence[Deploy]) -> Incident:
     """The incident of a type whose jobs still have attempts left."""
     attempts, outage, count = failing.attempts, failing.outage, failing.retrying
-    title, cause = f"{job_type} failed and waits to retry", f"Most attempts failed in {queue}."
+    title, cause = f"{job_type} failed and waits to retry", f"Most of its attempts failed in {queue}."
     if failing.has_stopped:
         cause += " The latest ones completed."
     elif attempts.errors:
         title = f"{job_type} is failing"
-        cause = f"{attempts.errors:,} of {attempts.total:,} attempts failed in {queue} in the last 5 minutes."
+        cause = f"{attempts.errors:,} of its {attempts.total:,} attempts failed in {queue} in the last 5 minutes."
     elif not attempts.completed:
         cause += " None has completed in the last 5 minutes."
     # The first release of an installation changed nothing. `since` is rounded down to 10 seconds.

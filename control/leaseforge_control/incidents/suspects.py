@@ -98,7 +98,8 @@ def _find_running(worker_ids: Sequence[str], workers: Iterable[WorkerInfo]) -> t
 def name_suspect(incident: Incident, suspect: Suspect) -> Incident:
     """Replaces the title and the cause of the incident of a failing type."""
     share = "All" if suspect.failed == suspect.all_failed else f"{suspect.failed:,} of"
-    cause = f"{share} {suspect.all_failed:,} failures in {incident.queue} came from there. Other workers completed it."
+    failures = f"{share} its {suspect.all_failed:,} failures in {incident.queue}"
+    cause = f"{failures} came from there. Other workers completed it."
     if suspect.release:
         cause += f" They do not run its release, {suspect.release}."
     if not suspect.running_ids:

@@ -14,8 +14,8 @@ from leaseforge_control.incidents.model import Incident
 from leaseforge_control.incidents.rules import SEE_WORKERS
 from leaseforge_control.incidents.store import list_open, sync_incidents
 from tests.api.support import evaluate_incidents, kill_job
-from tests.console.browsing import Visitor, live_regions
-from tests.control.incidents.attempts import DOWN, run_jobs
+from tests.console.browsing import Visitor, live_regions, words
+from tests.control.incidents.attempts import DOWN, age_last_errors, run_jobs
 from tests.support.raw_client import raw_client
 
 
@@ -76,7 +76,7 @@ async def test_critical_incident_is_listed_above_a_newer_warning(viewer, store):
 
 
 @pytest.mark.parametrize("path", ["/", "/incidents", "/queues/pay"])
-async def test_every_page_of_a_failing_type_has_its_error_its_count_and_pause(operator, viewer, store, app, path):
+async def test_every_page_of_a_failing_type_has_its_error_its_count_and_see_jobs(operator, viewer, store, app, path):
     await run_jobs(store, 30, **DOWN)
     await evaluate_incidents(store)
     app.state.live.refresh()
@@ -84,13 +84,39 @@ async def test_every_page_of_a_failing_type_has_its_error_its_count_and_pause(op
     page = await operator.text(f"/console{path}")
 
     count = "Retrying 30" if path == "/queues/pay" else "30 jobs wait to retry"
-    for text in ("charge is failing", "ConnectionError: no route to the provider", count, "Pause queue…"):
+    for text in ("charge is failing", "ConnectionError: no route to the provider", count, "See jobs"):
         assert text in page
     assert "No waiting jobs" not in page
     assert "Pause queue" not in await viewer.text(f"/console{path}")
     queues = (await viewer.get("/console/queues")).text
     assert "charge is failing" in queues
     assert 'data-label="Retrying">30<' in queues
+
+
+@pytest.mark.parametrize("path", ["/", "/incidents"])
+async def test_pause_is_only_in_the_menu_and_only_until_the_queue_is_paused(operator, store, app, path):
+    await run_jobs(store, 30, **DOWN)
+    await evaluate_incidents(store)
+    app.state.live.refresh()
+
+    row = (await operator.get(f"/console{path}")).text.rpartition("30 of its 30 attempts")[2]
+    await operator.submit("/console/queues/pay/pause")
+    await evaluate_incidents(store)
+
+    buttons, _, menu = row.partition('<details class="menu">')
+    assert (words(buttons).endswith("See jobs"), "Pause" in buttons) == (True, False)
+    assert "Run now… Pause queue…" in words(menu)
+    assert "Pause queue" not in await operator.text(f"/console{path}")
+
+
+async def test_dead_jobs_show_their_most_frequent_and_their_latest_error(viewer, store, redis_url, app):
+    await run_jobs(store, 3, **DOWN, max_attempts=1)
+    with raw_client(redis_url) as raw:
+        age_last_errors(raw)
+    await run_jobs(store, 1, **DOWN | {"error_kind": "KeyError", "error_message": "account"}, max_attempts=1)
+    app.state.live.refresh()
+
+    assert "Mostly ConnectionError: no route to the provider Latest: KeyError: account" in await viewer.text("/console")
 
 
 async def test_the_list_of_queues_counts_the_other_failing_types(viewer, store, app):

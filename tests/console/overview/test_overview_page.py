@@ -144,6 +144,24 @@ def test_one_list_has_each_problem_once_and_the_users_queues_first():
     ]
 
 
+@pytest.mark.parametrize(("held", "titles"), [(1, []), (100, ["Jobs wait in mail"])])
+def test_a_few_held_jobs_need_no_attention(held, titles):
+    snapshot = sample.snapshot(replace(sample.queue("mail", scheduled=held), held=held), sample.worker("mail"))
+
+    assert [item.incident.title for item in attention.list_items(snapshot, {}, Mock())] == titles
+
+
+async def test_the_list_has_as_many_incidents_as_the_bell_and_counts_its_other_rows_apart(viewer, store):
+    await kill_job(store, "billing")
+    await store.run(enqueue_job(new_job("echo", queue="mail")))
+
+    page = (await viewer.get("/console")).text
+
+    [bell] = re.findall(r'aria-label="(\d+) open incident', page)
+    assert re.search(rf"Needs attention {bell} incidents?, 1 notice .*Jobs wait in mail", words(page))
+    assert len(re.findall(r'class="incident (?:failed|warn)"', page)) == int(bell)
+
+
 async def test_expired_jobs_are_still_counted_after_they_are_marked_as_known(operator, store, redis_url):
     with raw_client(redis_url) as raw:
         await expire_jobs(store, raw, "sms", 25)

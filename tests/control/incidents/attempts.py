@@ -5,6 +5,7 @@ from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.job_actions import promote_job
 from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
 from leaseforge.model.jobs import JobState
+from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
 from tests.api.support import NUMBERS, RUN_ID
 
@@ -33,6 +34,12 @@ async def run_retries(store, outcome, **settlement):
     """Ends the next attempt of the jobs that wait to retry."""
     await start_retries(store)
     await _run_ready(store, "pay", outcome, settlement)
+
+
+def age_last_errors(raw):
+    """Lets the errors so far be a second older. Errors in the same millisecond would have no order."""
+    for group in raw.hkeys(queue_key("pay", "errors")):
+        raw.hincrby(queue_key("pay", "errors"), group, -1000)
 
 
 async def _run_ready(store, queue, outcome, settlement):

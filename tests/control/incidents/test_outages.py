@@ -20,12 +20,13 @@ from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.incidents.store import list_open
 from leaseforge_control.live.snapshot_cache import read_snapshot
 from tests.api.support import evaluate_incidents
-from tests.control.incidents.attempts import DOWN, run_jobs, run_retries, start_retries
+from tests.control.incidents.attempts import DOWN, age_last_errors, run_jobs, run_retries, start_retries
 from tests.support import eventually
 from tests.support.secure_redis import secure_url
 from tests.worker.workers import a_worker
 
 RULE = AlertRule("on-call", "Slack", b"", AlertFilter())
+OLD_ERROR, NEW_ERROR = "ConnectionError: no route to the provider", "KeyError: account"
 
 
 async def stored(store, after_s=0):
@@ -78,7 +79,7 @@ async def test_incident_names_the_error_and_the_jobs_and_its_alert_leaves_out_th
     incident, [message] = record.incident, find_due_messages(RULE, [record], record.opened_at)
     assert (incident.title, incident.error) == ("charge is failing", "ConnectionError: no route to the provider")
     assert (incident.is_critical, incident.run_query) == (True, "queue:pay type:charge state:retrying")
-    assert message.text == "30 of 30 attempts failed in pay in the last 5 minutes. 30 jobs wait to retry."
+    assert message.text == "30 of its 30 attempts failed in pay in the last 5 minutes. 30 jobs wait to retry."
 
 
 async def test_incident_lasts_while_its_jobs_wait_and_ends_when_they_complete(store, redis_client):
@@ -91,10 +92,10 @@ async def test_incident_lasts_while_its_jobs_wait_and_ends_when_they_complete(st
     recovered = await stored(store)
     await run_retries(store, Outcome.COMPLETE)
 
-    assert [each.incident.remedy for each in (first, silent, recovered)] == ["pause", "", "run_now"]
+    assert [each.incident.remedy for each in (first, silent, recovered)] == ["", "", "run_now"]
     assert (silent.id, silent.incident.count, silent.incident.error) == (first.id, 30, first.incident.error)
     assert recovered.id == first.id
-    assert recovered.incident.cause == "Most attempts failed in pay. The latest ones completed."
+    assert recovered.incident.cause == "Most of its attempts failed in pay. The latest ones completed."
     assert await stored(store) is None
 
 
@@ -222,13 +223,38 @@ async def test_jobs_that_die_at_once_of_an_old_error_open_it_without_history(sto
     assert (await stored(store)).incident.count == 30
 
 
-async def test_jobs_that_die_at_once_call_for_a_pause_while_others_wait(store):
+async def test_retry_of_dead_jobs_does_not_come_first_while_others_still_fail(store):
     await run_jobs(store, 30, **DOWN, max_attempts=1)
     assert (await stored(store)).incident.remedy == "retry"
 
-    await store.run(enqueue_jobs([new_job("charge", queue="pay")]))
+    await run_jobs(store, 10, **DOWN)
 
-    assert (await stored(store)).incident.remedy == "pause"
+    incident = (await stored(store)).incident
+    assert (incident.remedy, bool(incident.retry_query)) == ("", True)
+
+
+@pytest.mark.parametrize(
+    ("completed", "before", "after", "errors"),
+    [
+        (0, {}, {}, (NEW_ERROR, "")),
+        (0, {"max_attempts": 1}, {"max_attempts": 1}, (OLD_ERROR, NEW_ERROR)),
+        (0, {"max_attempts": 1}, {}, (OLD_ERROR, NEW_ERROR)),
+        (60, {}, {}, (OLD_ERROR, NEW_ERROR)),
+    ],
+    ids=["jobs wait", "jobs die", "dead and waiting", "rise of failures"],
+)
+async def test_another_error_after_a_deploy_shows_at_once(store, redis_client, completed, before, after, errors):
+    await run_jobs(store, completed, Outcome.COMPLETE)
+    await run_jobs(store, 30, **DOWN, **before)
+    [key] = redis_client.keys(queue_key("pay", "error:*"))
+    redis_client.hincrby(key, "first", -3 * 86_400_000)
+    assert (await stored(store)).incident.error == OLD_ERROR
+    age_last_errors(redis_client)
+
+    await run_jobs(store, 2, **DOWN | {"error_kind": "KeyError", "error_message": "account"}, **after)
+
+    incident = (await stored(store)).incident
+    assert (incident.error, incident.latest_error) == errors
 
 
 async def test_a_rise_of_failures_is_a_warning_if_its_jobs_then_complete(store, redis_client):

@@ -156,8 +156,8 @@ def test_dead_jobs_of_an_unknown_type_can_be_retried_after_the_deploy(known, tex
 @pytest.mark.parametrize(
     ("completions", "remedy"),
     [
-        ((0, 0, 0, 4), "pause"),
-        ((0, 9, 0, 9), "pause"),
+        ((0, 0, 0, 4), ""),
+        ((0, 9, 0, 9), ""),
         ((0, 90, 0, 90), ""),
         ((0, 0, 0, 9), ""),
         ((0, 0, 0, 90), "run_now"),

@@ -157,7 +157,7 @@ ATTEMPT_COLUMNS: Columns = {
 @from_step_option
 @reason_option
 def retry(ids: tuple[str, ...], reason: str | None, from_step: int | str | None) -> int:
-    """Run dead jobs again, with all their attempts. Finished steps stay."""
+    """Run dead jobs again, with all their attempts. Finished steps and parts stay."""
     return _act(ids, "retry", reason, done="is ready", from_step=from_step)
 
 
@@ -166,7 +166,10 @@ def retry(ids: tuple[str, ...], reason: str | None, from_step: int | str | None)
 @from_step_option
 @reason_option
 def requeue(ids: tuple[str, ...], reason: str | None, from_step: int | str | None) -> int:
-    """Run completed, cancelled or dead jobs again. Deletes their results."""
+    """Run completed, cancelled or dead jobs again. Deletes their results.
+
+    A job that has used Continue starts at its latest part. To repeat all parts, enqueue a new job.
+    """
     return _act(ids, "requeue", reason, done="is ready", from_step=from_step)
 
 
@@ -274,6 +277,10 @@ def error_text(item: Any) -> str:
 def _act(ids: tuple[str, ...], verb: str, reason: str | None, *, done: str, **fields: Any) -> int:
     body = {name: value for name, value in (fields | {"reason": reason}).items() if value is not None}
     with api_client() as client:
-        return for_each(
-            ids, lambda id_: client.post(f"jobs/{segment(id_)}/{verb}", body, key=str(uuid.uuid4())), done=done
-        )
+
+        def act(id_: str) -> None:
+            job = client.post(f"jobs/{segment(id_)}/{verb}", body, key=str(uuid.uuid4()))
+            if verb in ("retry", "requeue") and any(each["outcome"] == "continued" for each in job.get("history", ())):
+                click.echo(f"{job['id']} starts at its latest part. Earlier parts do not run again.", err=True)
+
+        return for_each(ids, act, done=done)

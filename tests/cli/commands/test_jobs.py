@@ -126,6 +126,20 @@ def test_the_command_that_a_purge_prints_restores_only_its_jobs(run: Run, api_st
     assert run("jobs", "show", earlier).code == ExitCode.NOT_FOUND
 
 
+@pytest.mark.parametrize(("outcome", "has_parts"), [(Outcome.CONTINUE, True), (Outcome.SNOOZE, False)])
+def test_requeue_says_that_earlier_parts_do_not_run_again(run, api_store, outcome, has_parts):
+    queue = f"cli.{outcome}"
+    job_id = add(api_store, queue)
+    exchange = partial(exchange_call, queue, run_id="parts", lease_ms=60_000)
+    [job] = api_store.run(exchange(number=1, want=1)).claimed
+    api_store.run(exchange(number=2, want=0, settlements=[Settlement(job.id, job.token, outcome)]))
+    run("jobs", "cancel", job_id, "--yes")
+
+    ended = run("jobs", "requeue", job_id)
+
+    assert (ended.out, "Earlier parts do not run again." in ended.err) == (f"{job_id} is ready\n", has_parts)
+
+
 def test_a_job_that_cannot_be_requeued_is_a_conflict(run: Run, api_store: SyncStore) -> None:
     job_id = add(api_store, "cli.conflict")
 

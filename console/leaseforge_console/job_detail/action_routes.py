@@ -19,6 +19,7 @@ from leaseforge_console import htmx, undo
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import state_label
 from leaseforge_console.forms import FromForm
+from leaseforge_console.job_detail.effects import list_effects
 from leaseforge_console.layout import JOB_RULES, PageInfo
 from leaseforge_console.leases.views import find_unstopped
 from leaseforge_console.paths import HOME
@@ -156,6 +157,7 @@ async def confirm_action(ctx: RequestContext, job: Job, verb: str, notice: str =
     is_still_running = verb in ("requeue", "retry", "promote") and find_unstopped(job, await ctx.snapshot())
     name = "Retry" if verb == "requeue" else verb.capitalize()
     page = {"job": job, "verb": verb, "notice": notice, "is_still_running": is_still_running}
+    page["effects"] = await ctx.store.run(list_effects(job, verb))
     page["is_last_attempt"] = verb == "promote" and await ctx.store.run(count_last_attempts([job]))
     return await ctx.render_dialog("job_detail/confirm.html", page, PageInfo(f"{name} job", "jobs"))
 

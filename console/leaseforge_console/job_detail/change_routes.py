@@ -28,6 +28,7 @@ from leaseforge_console.job_detail.action_routes import (
     render_unavailable,
     run_action,
 )
+from leaseforge_console.job_detail.effects import list_effects
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_control.actions import bulk, catalog, jobs
@@ -83,7 +84,7 @@ async def _render(
     snapshot = await ctx.snapshot()
     queues = [each.name for each in snapshot.queues if each.name != job.queue and ctx.identity.has_queue(each.name)]
     page = {"job": job, "verb": action, "field": CHANGE_FIELDS[action], "queues": queues}
-    page |= {"value": "", "error": "", "reason": "", **typed}
+    page |= {"value": "", "error": "", "reason": "", "effects": await ctx.store.run(list_effects(job, action)), **typed}
     return await ctx.render_dialog(
         "job_detail/change.html", page, PageInfo("Change job", "jobs"), snapshot, status=status
     )

@@ -12,7 +12,14 @@ from leaseforge.model.times import parse_duration, parse_local_time
 from leaseforge.model.validation import JSON, is_job_id, new_job
 from leaseforge_console.filters import TIME_ZONE, size
 from leaseforge_console.job_detail.edit_views import MAX_BYTES
-from leaseforge_console.job_detail.json_text import FORM_MASK, Fault, find_json_error, pretty, restored, without_secrets
+from leaseforge_console.job_detail.json_text import (
+    FORM_MASK,
+    Fault,
+    find_json_error,
+    find_mask,
+    pretty,
+    without_secrets,
+)
 from leaseforge_console.job_detail.payload_form import PayloadForm
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.masking import is_json
@@ -101,10 +108,11 @@ def duplicate(job: Job) -> Draft:
 
 
 def describe_omissions(job: Job) -> str:
-    """Warns that a duplicate has neither the key nor the cost of this job. Empty if the job has none."""
+    """Warns that a duplicate has neither the key, the cost nor the earlier parts of this job. Empty if it has none."""
     key = "The key is not copied, so the new job ignores its order, limits and pause." if job.key else ""
     cost = "The cost is not copied, so the new job counts as 1 unit." if job.cost > 1 else ""
-    return f"{key} {cost}".strip()
+    parts = "This is the payload of its latest part, so the new job skips the earlier ones." if job.has_parts else ""
+    return " ".join(filter(None, (key, cost, parts)))
 
 
 def example_payload(job: Job) -> str:
@@ -187,7 +195,7 @@ def check_payload(payload: str) -> Fault | None:
     """Returns the error in an entered payload, if any."""
     if len(payload.encode(errors="replace")) > MAX_BYTES:
         return Fault(f"At most {size(MAX_BYTES)} can be submitted from here; POST /api/jobs takes 1 MiB")
-    return find_json_error(payload) or restored(payload, ())[1]
+    return find_json_error(payload) or find_mask(payload)
 
 
 def _tags(text: str) -> Iterable[str]:

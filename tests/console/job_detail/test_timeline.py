@@ -11,11 +11,12 @@ from leaseforge.core.transitions.worker import Outcome, log_call
 from leaseforge.features.search.family import FamilyMember
 from leaseforge.model.jobs import JobState
 from leaseforge.model.steps import StepError, StepKind
+from leaseforge_console.job_detail.history import Event, list_events
 from leaseforge_console.job_detail.relatives import choose_relatives
-from leaseforge_console.job_detail.timeline import Row, place_bars
+from leaseforge_console.job_detail.timeline import Row, mark_gaps, place_bars
 from leaseforge_worker.jobs.buffers import ProgressBuffer
 from tests.console.browsing import words
-from tests.console.sample import ago, job
+from tests.console.sample import NOW, ago, attempt, job
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import finish_part, save, start, start_children, steps_of, suspend
 
@@ -37,6 +38,54 @@ def test_a_long_wait_is_cut_but_stays_longer_than_any_work():
 
     assert bars == [(0, 2, False), (1, 2, False), None, (2, 5, True), (5, 7, False)]
     assert place_bars([row(0, 0), row(0, 0)])[0].end == 0
+
+
+def test_idle_time_is_marked_before_the_manual_retry_that_ends_it():
+    retried = Row("retrying", "Retried manually", event=Event(None, "retrying", "Retried manually"))
+    rows = [row(0, 8), row(1, 2), row(8.5, 9), row(11, 12), retried, row(1032, 1033), row(1033, 2000, is_wait=True)]
+
+    gaps = [each.gap and each.gap.seconds for each in mark_gaps(rows, place_bars(rows))]
+
+    assert gaps == [None, None, None, None, 1020, None, None]
+
+
+@pytest.mark.parametrize(
+    ("first", "parts", "titles"),
+    [
+        (40, 41, ["Parts 1 to 39", "Part 40 finished", "Part 41: Attempt", "Part 41 finished", "Part 42: Completed"]),
+        (1, 0, ["Part 1 finished", "Part 2: Attempt", "Part 2 finished", "Part 3: Completed"]),
+        (40, 0, ["Earlier parts", "Finished a part", "Attempt", "Finished a part", "Latest part: Completed"]),
+    ],
+    ids=["counted", "older worker, whole history", "older worker, history cut"],
+)
+def test_parts_have_numbers_if_these_are_known(first, parts, titles):
+    outcomes = enumerate(("continued", "failed", "continued"), first)
+    history = tuple(attempt(number, outcome, began_s=9, ended_s=8) for number, outcome in outcomes)
+    ended = job(JobState.COMPLETED, history=history, parts=parts, started_at=ago(2), finished_at=ago(1))
+
+    _, *events = list_events(ended, (), NOW)
+
+    assert [re.sub("( 1)? failed.*| after.*", "", event.title) for event in events] == titles
+
+
+async def test_the_page_names_idle_time(viewer, queue):
+    running = start(queue)
+    finish_part(queue, running)
+    queue.make_due(running.id)
+    queue.claim_one()
+    queue.raw.hincrby(queue.record_key(running.id), "started_at", 17 * 60_000)
+
+    assert re.search("Idle for 17 min.* Part 2: Running", await viewer.text(f"/console/jobs/{running.id}"))
+
+
+@pytest.mark.parametrize(("kind", "button"), [(StepKind.APPROVAL, "Approve…"), (StepKind.SIGNAL, "Send signal…")])
+async def test_a_wait_for_an_answer_comes_before_the_timeline(operator, queue, kind, button):
+    waiting = start(queue)
+    suspend(queue, waiting, kind)
+
+    top, _, timeline = (await operator.text(f"/console/jobs/{waiting.id}")).partition("Timeline")
+
+    assert (button in top, button in timeline) == (True, False)
 
 
 def test_a_large_family_keeps_the_parent_and_the_failed_jobs():
@@ -168,6 +217,6 @@ async def test_an_earlier_part_with_waits_has_no_duration_and_no_false_follow_up
 
     text = (await viewer.text(f"/console/jobs/{parent.id}")).partition("Timeline")[2]
 
-    assert re.findall("Finished a part( after)?", text) == ["", " after"]
+    assert re.findall(r"Part (\d) finished( after)?", text) == [("1", ""), ("2", " after")]
     assert re.search("review .* Related jobs child .*Related · Completed", text)
     assert "Follow-up ·" not in text

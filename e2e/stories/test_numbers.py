@@ -35,7 +35,7 @@ def test_every_number_agrees_with_the_alarm_of_an_outage(visit, site):
     page, chart = console.page, console.page.get_by_role("region", name="Throughput")
 
     expect(console.heading()).to_contain_text("Failing", timeout=60_000)
-    expect(page.locator("#queue-summary")).to_contain_text("300 of 330 attempts failed")
+    expect(page.locator("#queue-summary")).to_contain_text("300 of its 330 attempts failed")
     expect(tile(page, "Failed attempts")).to_have_text("91%")
     expect(tile(page, "Retrying")).to_have_text("300")
     expect(chart).to_contain_text("Failed attempts 300 in total")

@@ -35,7 +35,7 @@ def test_an_order_is_rejected_retried_from_its_approval_and_approved(visit, prod
     expect(steps.get_by_role("link", name="reserve item 5")).to_be_hidden()
     expect(steps).to_contain_text("failed in “check credit”")
     steps.get_by_text("8 finished steps").click()
-    steps.get_by_role("link", name="Reject…").click()
+    page.locator("#open-wait").get_by_role("link", name="Reject…").click()
     dialog.get_by_label("Reason").fill("over the credit limit")
     dialog.get_by_role("button", name="Reject").click()
     expect(steps).to_contain_text("Rejected by anna: over the credit limit")
@@ -51,6 +51,7 @@ def test_an_order_is_rejected_retried_from_its_approval_and_approved(visit, prod
     console.watch.check_widths()
 
     plain = visit(f"/jobs/{job.id}", login=OPERATOR, scripted=False, width=360).page
+    expect(plain.get_by_role("link", name="Approve…")).to_be_in_viewport(ratio=1)
     plain.get_by_role("link", name="Approve…").click()
     plain.get_by_role("button", name="Approve").click()
     expect(steps).to_contain_text("3 of 3 jobs completed")

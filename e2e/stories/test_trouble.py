@@ -76,7 +76,7 @@ def test_provider_is_down_and_three_hundred_jobs_wait_to_retry(visit, site):
     incident.get_by_label("Actions for send_sms").click()
     incident.get_by_role("button", name="Run now…").click()
     console.dialog.get_by_role("button", name="Run", exact=True).click()
-    expect(page.locator("#main")).to_contain_text("Test run: 10 completed")
+    expect(page.locator("#main")).to_contain_text("Tried 10 first: 10 completed")
     page.get_by_role("link", name="Run the other 290…").click()
     console.dialog.get_by_role("button", name="Run 290").click()
 

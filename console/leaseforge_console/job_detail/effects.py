@@ -67,7 +67,7 @@ def _describe_family(job: Job, verb: str) -> Iterator[Effect]:
             yield "Its child jobs go on.", "To stop them too, cancel this job instead."
     elif verb in ("retry", "requeue", "move") and job.state in ENDED:
         if job.is_child and job.parent:
-            yield "It is a child job.", f"If {job.parent.type} has failed with it, that job stays dead. Retry it instead."
+            yield "It is a child job.", f"If {job.parent.type} has died of its error, retry that job instead."
         if job.batch:
             yield "It belongs to a batch.", "If the batch has ended, its final job does not run again."
         if open_members:

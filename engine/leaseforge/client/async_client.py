@@ -273,6 +273,7 @@ class AsyncClient:
         """Runs an ended job again and deletes its result. Returns False if it has not ended.
 
         Steps stay as with `retry`, but a completed job without `from_step` loses all of them.
+        A job that has used `Continue` starts at its latest part.
         Raises StepNotFound, or UniqueKeyTaken if an unfinished job has the same unique key.
         """
         return await self.run(plans.requeue(job, from_step, action_id))

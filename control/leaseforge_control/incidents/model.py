@@ -144,8 +144,11 @@ class Incident:
 
     @property
     def retry_query(self) -> str:
-        """Selects the incident's dead jobs. Empty if it has none, or too many errors for one query."""
-        if not 0 < len(self.groups) <= MAX_RETRY_GROUPS:
+        """Selects the incident's dead jobs. Empty if it has none, or too many errors for one query.
+
+        Also empty with the group `other`, because that has jobs of other types too.
+        """
+        if not 0 < len(self.groups) <= MAX_RETRY_GROUPS or "other" in self.groups:
             return ""
         return str(JobQuery().narrow(queue=self.queue, state=JobState.DEAD, group=self.groups))
 

@@ -173,6 +173,13 @@ def test_run_now_comes_first_only_after_the_outage(completions, remedy):
     assert incident.remedy == remedy
 
 
+@pytest.mark.parametrize(("group", "remedy"), [("01234567-other", "retry"), ("other", "")])
+def test_retry_is_not_offered_for_a_group_with_jobs_of_other_types(group, remedy):
+    [incident] = find_incidents(snapshot(), Signals(error_groups=[error_group(key=group)]))
+
+    assert incident.remedy == remedy
+
+
 @pytest.mark.parametrize("job_type", ["", 'a "b" & c:d', "x" * 500, "\x00\n"])
 def test_damaged_job_type_does_not_break_the_rules(job_type: str) -> None:
     groups = [error_group(type=job_type), error_group(type=job_type, kind="poison")]

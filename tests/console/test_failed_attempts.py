@@ -44,4 +44,4 @@ async def test_an_incident_keeps_up_with_the_tiles_while_jobs_arrive(viewer, que
     regions = live_regions((await viewer.get("/console")).text)
     assert f"Retrying {37 + others}" in regions["totals"]
     assert "37 jobs wait to retry" in regions["incidents"]
-    assert "37 of 37 attempts failed" in regions["incidents"]
+    assert "37 of its 37 attempts failed" in regions["incidents"]

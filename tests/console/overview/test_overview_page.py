@@ -16,6 +16,7 @@ from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_console.layout import visible_incidents
 from leaseforge_console.overview import attention, views
+from leaseforge_console.queues.views import queue_row
 from leaseforge_control.incidents import rules
 from leaseforge_control.incidents.model import Signals
 from leaseforge_control.incidents.store import list_open
@@ -149,6 +150,7 @@ def test_a_few_held_jobs_need_no_attention(held, titles):
     snapshot = sample.snapshot(replace(sample.queue("mail", scheduled=held), held=held), sample.worker("mail"))
 
     assert [item.incident.title for item in attention.list_items(snapshot, {}, Mock())] == titles
+    assert queue_row(snapshot.queues[0], snapshot).needs_a_look is bool(titles)
 
 
 async def test_the_list_has_as_many_incidents_as_the_bell_and_counts_its_other_rows_apart(viewer, store):

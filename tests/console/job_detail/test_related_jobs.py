@@ -32,7 +32,7 @@ async def test_a_tag_on_the_queue_page_leads_to_its_jobs(operator: Visitor, stor
     [link] = re.findall(r'href="([^"]+)">customer:Acme EU<', page)
     listed = (await operator.get(html.unescape(link))).text
 
-    assert "customer:Acme EU 1 " in words(page)
+    assert "customer:Acme EU 50% " in words(page)
     assert '<rect width="50.0%"' in page
     assert tagged.id in listed
     assert other.id not in listed

@@ -34,7 +34,7 @@ def with_connections(function: Callable[..., T]) -> Callable[..., T]:
     """Wraps a function that runs in a reused thread. `CONN_MAX_AGE` decides whether its connections stay open."""
     if not has_database():
         return function
-    from django.db import close_old_connections, reset_queries
+    from django.db import reset_queries
 
     test_connections = _test_connections.get()
 
@@ -43,7 +43,8 @@ def with_connections(function: Callable[..., T]) -> Callable[..., T]:
             _adopt(test_connections)
             return function(*args, **kwargs)
         reset_queries()
-        close_old_connections()
+        for connection in _used_connections():
+            _close_if_old(connection)
         try:
             return function(*args, **kwargs)
         finally:
@@ -54,9 +55,11 @@ def with_connections(function: Callable[..., T]) -> Callable[..., T]:
 
 def close_broken_connections() -> None:
     """Closes the connections of this thread that the database has ended. It costs one query for each open one."""
-    for connection in sys.modules["django.db"].connections.all(initialized_only=True) if has_database() else ():
-        if connection.connection is not None and not connection.in_atomic_block and not connection.is_usable():
-            connection.close()
+    for connection in _used_connections():
+        if connection.connection is not None and not connection.in_atomic_block:
+            with _closing_if_check_fails(connection):
+                if not connection.is_usable():
+                    connection.close()
 
 
 def with_async_connections(function: Callable[..., Awaitable[T]]) -> Callable[..., Awaitable[T]]:
@@ -145,7 +148,7 @@ class StepTransactions:
 def _own_transactions() -> dict[Hashable, Any]:
     """Returns the outermost `atomic` block that the task has open on each connection, with that connection."""
     transactions: dict[Hashable, Any] = {}
-    for connection in sys.modules["django.db"].connections.all(initialized_only=True) if has_database() else ():
+    for connection in _used_connections():
         depth = _test_depths.get(connection, 0)
         if len(connection.atomic_blocks) > depth:
             savepoint = connection.savepoint_ids[depth - 1] if depth else None
@@ -157,6 +160,13 @@ def _list_connections() -> Sequence[Any]:
     return sys.modules["django.db"].connections.all() if has_database() else ()
 
 
+def _used_connections() -> Sequence[Any]:
+    if not has_database():
+        return ()
+    options = {"initialized_only": True} if sys.modules["django"].VERSION >= (4, 1) else {}
+    return list(sys.modules["django.db"].connections.all(**options))
+
+
 def _adopt(shared: Sequence[Any]) -> None:
     for connection in shared:
         sys.modules["django.db"].connections[connection.alias] = connection
@@ -165,12 +175,26 @@ def _adopt(shared: Sequence[Any]) -> None:
 def _release() -> None:
     from django.db import connections
 
-    for connection in connections.all(initialized_only=True):
+    for connection in _used_connections():
         if connection.in_atomic_block:  # an interrupted task left it open, and Django would never reconnect
             del connections[connection.alias]
             connection.close()
         else:
-            connection.close_if_unusable_or_obsolete()
+            _close_if_old(connection)
+
+
+def _close_if_old(connection: Any) -> None:
+    with _closing_if_check_fails(connection):
+        connection.close_if_unusable_or_obsolete()
+
+
+@contextmanager
+def _closing_if_check_fails(connection: Any) -> Iterator[None]:
+    """A backend need not have `is_usable`, and that of MongoDB does not. A failed check must not fail the task."""
+    try:
+        yield
+    except Exception:
+        connection.close()
 
 
 async def _finish(closing: Awaitable[None]) -> None:

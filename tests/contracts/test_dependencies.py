@@ -29,7 +29,9 @@ ALLOWED = {
     "engine/leaseforge/tasks/current.py: _claimed",
     "engine/leaseforge/tasks/current.py: _run",
     # Attributes of our own Retry. Public names could collide with those of a user's subclass.
+    "engine/leaseforge/celery/retries.py: _keeps_steps",
     "engine/leaseforge/model/retry_policy.py: _has_reason",
+    "engine/leaseforge/model/retry_policy.py: _keeps_steps",
     "engine/leaseforge/model/retry_policy.py: _payload",
     "engine/leaseforge/model/retry_policy.py: _revision",
     # Methods of our own public classes, which users must not call.

@@ -99,6 +99,81 @@ def test_retry_that_changes_only_options_or_headers_keeps_the_steps(app, client)
     assert (result.get(), charges, client.job(result.id).options.timeout) == (1, ["charged"], 60)
 
 
+@pytest.mark.parametrize("is_removed", [False, True], ids=["task sees the stamp", "task_prerun removes it"])
+@pytest.mark.parametrize(
+    ("retry", "charges"),
+    [
+        (lambda task: task.retry(), [[1]]),
+        (lambda task: task.retry(kwargs=task.request.kwargs), [[1]]),
+        (lambda task: task.retry(args=[7], kwargs={"items": [1]}), [[1]]),
+        (lambda task: {}["automatic"], [[1]]),
+        (lambda task: task.retry(args=[8]), [[1], [1]]),
+        (lambda task: task.retry(kwargs=task.request.kwargs | {"items": [2]}), [[1], [2]]),
+        (lambda task: task.request.kwargs["items"].append(2) or task.retry(kwargs=task.request.kwargs), [[1], [1, 2]]),
+        (lambda task: task.request.kwargs.update(items=[2]) or task.retry(), [[1], [2]]),
+    ],
+    ids=["plain", "same", "equal", "automatic", "other args", "other kwargs", "in place", "in the request"],
+)
+def test_steps_start_again_for_the_changes_of_the_task_and_not_of_a_receiver(app, client, is_removed, retry, charges):
+    charged, stamps = [], []
+
+    @signals.before_task_publish.connect
+    def stamp(body, headers, **_):
+        body[1].update(sent=headers["retries"], items=list(body[1]["items"]))
+
+    @signals.task_prerun.connect
+    def read_stamp(kwargs, **_):
+        stamps.append(kwargs.pop("sent") if is_removed else kwargs["sent"])
+
+    @app.task(bind=True, autoretry_for=[KeyError])
+    def pay(self, order, items, **kwargs):
+        Steps().run("charge", charged.append, list(items))
+        if len(stamps) == 1:
+            retry(self)
+
+    result = pay.delay(7, items=[1])
+    run_jobs(app)
+
+    assert (result.state, charged, stamps) == ("SUCCESS", charges, [0, 1])
+
+
+def test_receiver_may_replace_a_positional_argument_of_a_plain_retry(app, client):
+    charges = []
+
+    @app.task(bind=True)
+    def pay(self, token):
+        Steps().run("charge", charges.append, token)
+        if not self.request.retries:
+            raise self.retry()
+        return token
+
+    result = pay.delay("expired")
+    signals.before_task_publish.connect(lambda body, **_: body[0].__setitem__(0, "fresh"))
+    run_jobs(app)
+
+    assert (result.get(), charges) == ("fresh", ["expired"])
+
+
+def test_plain_retry_with_a_stamp_is_like_one_without(app, client):
+    """It keeps its job and its stored items, and each new step gives it all its retries again."""
+    seen = []
+    signals.before_task_publish.connect(lambda body, **_: body[1].update(sent=len(seen)))
+
+    @app.task(bind=True, max_retries=2, key=lambda sent: str(sent))
+    def pay(self, items, sent=0):
+        seen.append(list(items))
+        items.append("changed in place")
+        for number in range(len(seen)):
+            Steps().run(f"step {number}", list)
+        if len(seen) < 5:
+            raise self.retry()
+
+    result = pay.delay(items=[1])
+    run_jobs(app)
+
+    assert (result.state, client.job(result.id).attempts, seen) == ("SUCCESS", 5, [[1]] * 5)
+
+
 @pytest.mark.parametrize(
     ("options", "given", "declared", "stored"),
     [

@@ -82,7 +82,7 @@ def _take_follow_ups(job: ClaimedJob) -> tuple[NewJob, ...]:
 
 
 def _changes_arguments(revision: Revision, job: ClaimedJob, task: AnyTask | None) -> bool:
-    if task is None or revision.payload is None:
+    if task is None or revision.payload is None or revision.keeps_steps:
         return False
     return not task.codec.is_same_call(revision.payload, job.claim.payload)
 

@@ -1,26 +1,37 @@
 """Celery's beat passes its calls to the adapter, as migrating.md prints it."""
 
+import json
 import re
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
 
 from leaseforge import Client
 from tests.support import eventually_sync
+from tests.support.components import unavailable
 from tests.support.docs import save_file
+from tests.support.programs import require_system_mark
 
 GUIDE = (Path(__file__).parents[2] / "docs/guides/migrating.md").read_text("utf-8")
 [COMMAND] = re.findall(r"(?m)^celery -A beat .*", GUIDE)
+[(OLDEST, NEWEST)] = re.findall(r"django-celery-beat (\d+\.\d+) to (\d+\.\d+)", GUIDE)
 SETTINGS = """
+USE_TZ, TIME_ZONE, CELERY_TIMEZONE = True, "UTC", "Europe/Berlin"
 INSTALLED_APPS = ["django_celery_beat"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3"}}
 """
 CREATE_ROWS = """
+import mailer
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 from functools import partial
+from zoneinfo import ZoneInfo
 from django.core.management import call_command
 from django.utils.timezone import now
-from django_celery_beat.models import ClockedSchedule, IntervalSchedule, PeriodicTask
+from django_celery_beat.models import ClockedSchedule, CrontabSchedule, IntervalSchedule, PeriodicTask
+from django_celery_beat import __version__
 call_command("migrate")
 create = partial(PeriodicTask.objects.create, task="mailer.send")
 second = IntervalSchedule.objects.create(every=1, period="seconds")
@@ -28,6 +39,21 @@ create(name="disabled", args='["nobody"]', interval=second, enabled=False)
 create(name="interval", args='["ada"]', interval=second, queue="celery", priority=3, expire_seconds=600)
 clocked = ClockedSchedule.objects.create(clocked_time=now())
 create(name="clocked", kwargs='{"address": "bob"}', clocked=clocked, one_off=True)
+create(name="routed", args='["cy"]', interval=second, queue="celery", exchange="mail", routing_key="mail.send")
+hour = now().astimezone(ZoneInfo("Europe/Berlin")).hour
+times = ThreadPoolExecutor().submit(CrontabSchedule, hour=f"{hour},{(hour + 1) % 24}").result()  # as in a web server
+times.save()
+create(name="crontab", args='["dan"]', crontab=times, last_run_at=now() - timedelta(minutes=2))
+print(f"{times.timezone} on {__version__}")
+"""
+OWN_SCHEDULE = """
+from celery.schedules import BaseSchedule, schedule
+
+class Always(BaseSchedule):
+    def is_due(self, last_run_at):
+        return schedule(1, app=app).is_due(last_run_at)
+
+app.conf.beat_schedule = {"own": {"task": "mailer.send", "args": ["ada"], "schedule": Always()}}
 """
 OWN_SCHEDULER = """
 from celery.beat import Scheduler
@@ -49,35 +75,56 @@ def start(processes, redis_url, tmp_path):
     return lambda *command, **env: processes([sys.executable, "-m", *command], cwd=tmp_path, env=ours | env)
 
 
-def wait_for_addresses(redis_url, count):
+def wait_for_calls(redis_url, addresses):
+    """Returns the address and the headers of each completed job, once these addresses have had theirs."""
     with Client(redis_url) as client:
 
         def read():
             jobs = client.jobs("type:mailer.send state:completed")
-            return [client.result(job.id).split()[2] for job in jobs]
+            payloads = [json.loads(client.job(job.id).payload) for job in jobs]
+            return [(each["address"], each.get("$leaseforge", {}).get("headers")) for each in payloads]
 
-        eventually_sync(lambda: len(read()) >= count, within_s=90)
+        eventually_sync(lambda: Counter(address for address, _ in read()) >= Counter(addresses), within_s=90)
         return read()
 
 
+def use_oldest(project):
+    """Makes the programs in this folder import the oldest django-celery-beat, and the Django that it requires."""
+    name = f"django-celery-beat{OLDEST}"
+    require_system_mark(name)
+    if not (folder := Path(sys.prefix) / name).exists():
+        unavailable(f"{name} is not installed: `.ci/ensure {name}`")
+    for package in folder.iterdir():
+        (project / package.name).symlink_to(package)
+
+
 @pytest.mark.skipif(sys.version_info >= (3, 12), reason="django-celery-beat does not support Django 6.1")
-def test_rows_of_django_celery_beat_run_on_a_worker(start, redis_url, tmp_path):
+@pytest.mark.parametrize("release", [pytest.param(OLDEST, marks=pytest.mark.system), NEWEST])
+def test_rows_of_django_celery_beat_run_on_a_worker_in_their_time_zone(start, redis_url, tmp_path, release):
     (tmp_path / "site_settings.py").write_text(SETTINGS)
+    if release == OLDEST:
+        use_oldest(tmp_path)
     env = {"DJANGO_SETTINGS_MODULE": "site_settings"}
     setup = start("django", "shell", "-c", CREATE_ROWS, **env)
     assert setup.wait(within_s=90) == 0, setup.output()
+    assert f"Europe/Berlin on {release}." in setup.output()
 
     start("leaseforge_cli", "worker", "mailer", **env)
     start(*COMMAND.split(), **env)
 
-    addresses = wait_for_addresses(redis_url, 3)
-    assert (set(addresses), addresses.count("bob")) == ({"ada", "bob"}, 1)
+    calls = wait_for_calls(redis_url, ["ada", "ada", "bob", "cy", "dan"])
+    rows = {address: headers["periodic_task_name"] for address, headers in calls}
+    assert rows == {"ada": "interval", "bob": "clocked", "cy": "routed", "dan": "crontab"}
+    assert [address for address, _ in calls].count("bob") == 1
 
 
-def test_entries_of_a_custom_scheduler_run_on_a_worker(start, redis_url, tmp_path):
+@pytest.mark.parametrize("options", [["--scheduler", "own:EverySecond"], []], ids=["scheduler", "schedule"])
+def test_entries_of_a_custom_scheduler_or_schedule_run_on_a_worker(start, redis_url, tmp_path, options):
     (tmp_path / "own.py").write_text(OWN_SCHEDULER)
+    if not options:
+        (tmp_path / "beat.py").write_text((tmp_path / "beat.py").read_text() + OWN_SCHEDULE)
 
     start("leaseforge_cli", "worker", "mailer")
-    start(*COMMAND.split()[:-1], "own:EverySecond", CELERY_BROKER_URL="removed://")
+    start(*COMMAND.split()[:-2], *options, CELERY_BROKER_URL="removed://")
 
-    assert set(wait_for_addresses(redis_url, 2)) == {"ada"}
+    assert {address for address, _ in wait_for_calls(redis_url, ["ada", "ada"])} == {"ada"}

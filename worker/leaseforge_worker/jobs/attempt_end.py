@@ -3,12 +3,12 @@
 from dataclasses import replace
 
 import msgspec
-import structlog
 
 from leaseforge.core.queries.search_fields import FieldsByType, with_search_tags
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.model.jobs import NewJob
 from leaseforge.model.limits import MAX_LOG_LINE_BYTES
+from leaseforge.model.mistakes import Mistake
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.model.retry_policy import RetryPolicy, Revision
 from leaseforge.observability import log_events
@@ -16,8 +16,6 @@ from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.step_values import Suspension
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.outcomes import PERMANENT, STOPPED, TIMEOUT, Failure, bad_result
-
-log = structlog.get_logger()
 
 
 def settlement_for(
@@ -42,6 +40,8 @@ def settlement_for(
     if isinstance(end, bytes):
         if stop is None or not (must_discard_result(job) or _has_given_up(job, end)):
             return _completed(job, policy, end, search_fields)
+        if job.stopping.has_enqueued and stop is not Stop.CANCELLED:
+            _warn_of_repeated_work(job)
         end = STOPPED
     if stop is Stop.CANCELLED:
         return Settlement(job.claim.id, job.claim.token, Outcome.CANCELLED, abandoned=job.stopping.is_abandoned)
@@ -89,9 +89,22 @@ def _changes_arguments(revision: Revision, job: ClaimedJob, task: AnyTask | None
 
 def _warn_of_dropped_follow_ups(job: ClaimedJob) -> None:
     if count := len(_take_follow_ups(job)):
-        advice = "to keep them, raise Continue(payload=...)"
-        job.add_log_line(f"warning: Retry dropped this attempt's follow-ups and batch members ({count}): {advice}")
-        log.warning(log_events.FOLLOW_UPS_DROPPED, jobs=count, advice=advice, **job.log_fields)
+        fix = "to keep them, raise Continue(payload=...)"
+        advice = f"Retry dropped this attempt's follow-ups and batch members ({count}): {fix}"
+        job.open_checks().warn(Mistake(advice, event=log_events.FOLLOW_UPS_DROPPED, fields={"jobs": count}))
+
+
+def _warn_of_repeated_work(job: ClaimedJob) -> None:
+    """The task has stored a job after the stop request, probably for the rest of its work, and has returned."""
+    if must_discard_result(job):
+        event = "a shutdown" if job.stopping.reason is Stop.RELEASED else "its timeout"
+        cause = f"The job is not completed, because the task returned after {event}"
+        fix = "raise Continue(payload=...)"
+    else:
+        cause = "The job runs again, because the task returned during a shutdown without a result or a follow-up"
+        fix = "use ctx.enqueue, or raise Continue(payload=...)"
+    advice = f"{cause}. The job that it enqueued meanwhile runs too. To hand over the remaining work, {fix}"
+    job.open_checks().warn(Mistake(advice))
 
 
 def _after_timeout(failure: Failure, policy: RetryPolicy, task: AnyTask | None) -> Failure:

@@ -112,14 +112,14 @@ def test_worker_without_the_app_runs_djangos_tasks(manage, processes, client, re
 
 
 def test_projects_tests_see_their_rows_and_enqueue_on_commit(manage):
-    tests = manage("test", "shop.checks", "shop.step_checks")
+    tests = manage("test", "shop.checks", "shop.step_checks", "shop.continue_checks")
 
     assert tests.wait(within_s=60) == 0, tests.output()
-    assert "Ran 23 tests" in tests.output()
+    assert "Ran 28 tests" in tests.output()
 
 
 def test_the_same_tests_pass_on_postgres(manage, database):
-    tests = manage("test", "shop.checks", "shop.step_checks", DATABASES={"default": database})
+    tests = manage("test", "shop.checks", "shop.step_checks", "shop.continue_checks", DATABASES={"default": database})
 
     assert tests.wait(within_s=60) == 0, tests.output()  # an open connection would keep the test database
 

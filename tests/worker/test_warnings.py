@@ -1,0 +1,466 @@
+"""Mistakes that raise no error get a warning in the job's log, and once in the worker's. Correct code gets none."""
+
+import asyncio
+import contextlib
+import time
+from contextvars import ContextVar
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TypedDict
+
+import pytest
+from structlog.testing import capture_logs
+
+import leaseforge
+from leaseforge import Client, Continue, PermanentFailure, Retry, Steps, Worker, carry, current_context, task
+from leaseforge import Retry as TryLater
+from leaseforge.client import url
+from leaseforge.client.default import redirect_to
+from leaseforge.model import carried, mistakes
+from leaseforge.tasks.registry import Registry
+from leaseforge.testing import EagerClient, run_task
+from leaseforge_worker.jobs.job import Stop
+from tests.support import eventually, eventually_sync
+from tests.worker.workers import a_worker
+
+EXPECTED = (OSError, Retry)
+
+
+@pytest.fixture(autouse=True)
+def _forget_warnings(monkeypatch):
+    monkeypatch.setattr(mistakes, "_logged", set())
+
+
+@pytest.fixture
+def client(redis_url):
+    with redirect_to(redis_url), Client() as client:
+        yield client
+
+
+def advice_in(logs):
+    return [line["advice"] for line in logs if "advice" in line]
+
+
+def log_of(client, job):
+    return [line.text for line in client.job_log(job)]
+
+
+def fail(error):
+    raise error
+
+
+# Exceptions without an effect
+
+
+def catches_continue():
+    try:
+        raise Continue(payload={})
+    except Exception:
+        return
+
+
+def catches_the_class():
+    try:
+        raise leaseforge.Continue
+    except Exception:
+        return
+
+
+def suppresses_retry():
+    with contextlib.suppress(Exception):
+        fail(Retry(after=5))
+
+
+def catches_retry_and_continues():
+    suppresses_retry()
+    raise Continue
+
+
+def catches_retry_in_a_step():
+    Steps().run("call", suppresses_retry)
+
+
+def catches_its_own_permanent_failure():
+    with contextlib.suppress(Exception):
+        raise PermanentFailure("no such order")
+
+
+def forgets_raise():
+    Continue(payload={})
+
+
+class RateLimited(Retry):
+    def __init__(self):
+        super().__init__(after=60)
+
+
+def forgets_raise_of_a_subclass():
+    RateLimited()
+
+
+def forgets_raise_of_a_permanent_failure():
+    PermanentFailure("no such order")
+
+
+def waits_for_milliseconds():
+    raise Retry(after=3_600_000)
+
+
+@pytest.mark.parametrize(
+    ("body", "state", "advice"),
+    [
+        (catches_continue, "completed", "Put `except Continue: raise` before"),
+        (catches_the_class, "completed", "Put `except Continue: raise` before"),
+        (suppresses_retry, "completed", "Put `except Retry: raise` before"),
+        (catches_retry_and_continues, "scheduled", "Put `except Retry: raise` before"),
+        (catches_retry_in_a_step, "completed", "Put `except Retry: raise` before"),
+        (catches_its_own_permanent_failure, "completed", "Put `except PermanentFailure: raise` before"),
+        (forgets_raise, "completed", "Write `raise Continue(...)`"),
+        (forgets_raise_of_a_subclass, "completed", "Write `raise Retry(...)`"),
+        (forgets_raise_of_a_permanent_failure, "completed", "Write `raise PermanentFailure(...)`"),
+        (waits_for_milliseconds, "retrying", "waits at most 30 days"),
+    ],
+)
+def test_exception_without_its_effect_warns(body, state, advice):
+    with capture_logs() as logs:
+        result = run_task(task(body).job())
+
+    [line] = result.log
+    assert (result.state, advice in line) == (state, True)
+    assert [f"warning: {each}" for each in advice_in(logs)] == [line]
+
+
+def handles_retry():
+    try:
+        fail(Retry())
+    except Retry:
+        return "from the cache"
+
+
+def handles_an_alias():
+    try:
+        fail(TryLater())
+    except TryLater:
+        return "from the cache"
+
+
+def handles_a_tuple():
+    with contextlib.suppress(*EXPECTED):
+        fail(RateLimited())
+
+
+def inspects_the_error():
+    try:
+        fail(Continue())
+    except Exception as error:
+        return isinstance(error, leaseforge.Continue)
+
+
+def lets_continue_pass():
+    try:
+        raise Continue
+    except Continue:
+        raise
+    except Exception:
+        return
+
+
+def prepares_a_retry():
+    later = Retry(after=5)
+    if not time.time():
+        raise later
+
+
+def tolerates_a_failed_call():
+    with contextlib.suppress(Exception):
+        fail(PermanentFailure())
+
+
+def tolerates_a_failed_step():
+    with contextlib.suppress(Exception):
+        Steps().run("call", lambda: fail(Retry(max_attempts=1)))
+
+
+def fails_after_catching():
+    suppresses_retry()
+    raise OSError
+
+
+async def continues_in_two_branches():
+    async def branch():
+        raise Continue
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(branch())
+        group.create_task(branch())
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        handles_retry,
+        handles_an_alias,
+        handles_a_tuple,
+        inspects_the_error,
+        lets_continue_pass,
+        prepares_a_retry,
+        tolerates_a_failed_call,
+        tolerates_a_failed_step,
+        fails_after_catching,
+        continues_in_two_branches,
+    ],
+)
+def test_deliberate_use_of_an_exception_gets_no_warning(body):
+    with capture_logs() as logs:
+        assert run_task(task(body).job()).log == ()
+
+    assert logs == []
+
+
+@task
+def thread():
+    catches_continue()
+
+
+@task
+async def coroutine():
+    await asyncio.to_thread(catches_continue)
+
+
+@task(isolate=True)
+def child():
+    catches_continue()
+
+
+def test_each_job_has_the_warning_and_the_worker_logs_it_once_for_each_task(client):
+    tasks = [thread, coroutine, child]
+    jobs = [each.enqueue() for each in tasks * 3]
+
+    with capture_logs() as logs:
+        Worker(tasks, concurrency=2).run_until_idle(timeout=60)
+
+    assert [["except Continue" in line for line in log_of(client, job)] for job in jobs] == [[True]] * 9
+    assert sorted(line["type"] for line in logs if line["event"] == "task_warning") == ["child", "coroutine", "thread"]
+
+
+def test_eager_mode_logs_the_warning_once():
+    swallows = task(catches_continue)
+
+    with capture_logs() as logs:
+        EagerClient().enqueue_many([swallows.job(), swallows.job()])
+
+    assert [(line["event"], line["type"]) for line in logs] == [("task_warning", "catches_continue")]
+
+
+@pytest.mark.parametrize("returned", [Continue(payload={}), Retry(after=5), Continue])
+def test_returned_exception_names_raise(returned):
+    result = run_task(task(name="returns")(lambda: returned).job())
+
+    assert (result.reason, "write `raise " in result.error.message) == ("bad_result", True)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "advice"),
+    [
+        (lambda: Continue(page=2), r"write Continue\(payload={'page': ...}\)"),
+        (lambda: Retry(countdown=2), r"write Retry\(after=...\)"),
+        (lambda: Continue(after="30"), "^Continue: after"),
+        (lambda: Continue(expires=True), "^Continue: expires"),
+    ],
+)
+def test_wrong_argument_of_an_exception_names_the_fix(mistake, advice):
+    with pytest.raises(TypeError, match=advice):
+        mistake()
+
+
+# A return after a stop request
+
+
+def hand_over(how):
+    if how == "directly":
+        leaseforge.default_client().enqueue("rest")
+    elif how == "follow-up":
+        current_context().enqueue("rest")
+
+
+@task
+def sends_in_thread(how: str, started: str):
+    leaseforge.default_client().enqueue("letter")
+    Path(started).touch()
+    eventually_sync(lambda: current_context().cancelled)
+    hand_over(how)
+
+
+@task
+async def sends_in_coroutine(how: str, started: str):
+    leaseforge.default_client().enqueue("letter")
+    Path(started).touch()
+    with contextlib.suppress(asyncio.CancelledError):
+        await asyncio.Event().wait()
+    hand_over(how)
+
+
+@task(isolate=True)
+def sends_in_child(how: str, started: str):
+    sends_in_thread(how, started)
+
+
+@pytest.mark.parametrize(
+    ("sends", "how", "stop", "outcome", "advice"),
+    [
+        (sends_in_coroutine, "directly", Stop.RELEASED, "release", "use ctx.enqueue"),
+        (sends_in_child, "directly", Stop.RELEASED, "release", "use ctx.enqueue"),
+        (sends_in_thread, "directly", Stop.RELEASED, "release", "after a shutdown"),
+        (sends_in_thread, "directly", Stop.TIMEOUT, "fail", "after its timeout"),
+        (sends_in_thread, "directly", Stop.CANCELLED, "complete", None),
+        (sends_in_coroutine, "follow-up", Stop.RELEASED, "complete", None),
+        (sends_in_coroutine, "not at all", Stop.RELEASED, "release", None),
+        (sends_in_child, "not at all", Stop.RELEASED, "release", None),
+    ],
+)
+async def test_task_that_hands_over_its_work_and_runs_again_warns(
+    running, redis_url, tmp_path, sends, how, stop, outcome, advice
+):
+    registry = Registry([sends])
+    registry.redis_url = redis_url
+    runner = running(sends, registry=registry)
+    job = runner.start(sends.name, sends.job(how, str(tmp_path / "started")).payload)
+    await eventually((tmp_path / "started").exists, within_s=60)
+
+    with capture_logs() as logs:
+        runner.attempts.stopper.stop(job, stop)
+        settlement = await runner.end(job)
+
+    lines = job.progress.next_update().lines if job.progress else ()
+    assert settlement.outcome == outcome
+    assert [advice in each for each in (*lines, *advice_in(logs))] == [True] * (2 if advice else 0)
+
+
+# Keys that look as if they named an argument
+
+
+@dataclass
+class Order:
+    shop: str
+
+
+class Row(TypedDict):
+    shop: str
+
+
+def export(shop: str, day: int = 1): ...
+def export_order(ctx, order: Order): ...
+def export_row(ctx, row: Row): ...
+
+
+@pytest.mark.parametrize(
+    ("function", "argument", "options", "advice"),
+    [
+        (export, "acme", {"unique": "shop"}, "write unique=lambda shop: shop"),
+        (export, "acme", {"unique": "export:{shop}"}, "write unique=lambda shop: shop"),
+        (export, "acme", {"unique": "shop, day"}, "write unique=lambda shop: shop"),
+        (export, "acme", {"key": "%(shop)s"}, "write key=lambda shop: shop"),
+        (export_order, Order("acme"), {"unique": "shop"}, "write unique=lambda order: order.shop"),
+        (export_row, {"shop": "acme"}, {"key": "{shop}"}, "write key=lambda row: row['shop']"),
+        (export, "acme", {"unique": "all shops", "key": "{billing}"}, None),
+        (export, "shop", {"unique": lambda shop: shop, "key": lambda shop: shop}, None),
+    ],
+)
+def test_producer_warns_once_of_a_constant_key_that_names_an_argument(caplog, function, argument, options, advice):
+    exports = task(**options)(function)
+
+    keys = {(job.unique_key, job.key) for job in (exports.using(priority=1).job(argument), exports.job(argument))}
+
+    assert len(keys) == 1
+    assert [advice in message for message in caplog.messages] == [True] * bool(advice)
+
+
+def test_worker_warns_of_a_constant_key_at_its_start(client, caplog):
+    Worker([task(unique="shop")(export)]).run_until_idle()
+
+    assert ["one key for all jobs" in message for message in caplog.messages] == [True]
+
+
+@pytest.mark.parametrize(("key", "warnings"), [("export:{shop}", 1), ("shop", 0), ('{"shop": 1}', 0)])
+@pytest.mark.parametrize("option", ["key", "unique"])
+def test_key_of_one_job_warns_only_of_a_placeholder(caplog, option, key, warnings):
+    task(export).using(**{option: key}).job("acme")
+
+    assert ["f-string" in message for message in caplog.messages] == [True] * warnings
+
+
+# Carried values
+
+
+def test_worker_logs_each_name_that_it_does_not_carry_once(client, monkeypatch):
+    monkeypatch.setattr(carried, "_getters", {})
+    monkeypatch.setattr(carried, "_setters", {})
+    language = ContextVar("language")
+    carry("language", get=language.get, set=language.set)
+    tasks = [task(name=name)(lambda: language.get()) for name in ("first", "second")]
+    context = '{"request_id": 1, "tenant": 2, "language": "de", ".sentry": {}}'
+    jobs = client.enqueue_many([replace(each.job(), context=context) for each in tasks * 2])
+
+    with capture_logs() as logs:
+        Worker(tasks).run_until_idle()
+
+    assert sorted(advice.split("'")[1] for advice in advice_in(logs)) == ["request_id", "tenant"]
+    assert [(client.result(job), log_of(client, job)) for job in jobs] == [("de", [])] * 4
+
+
+# Values that are cut or ignored
+
+
+@pytest.mark.parametrize("limit", ["rate", "key_rate"])
+@pytest.mark.parametrize(("cost", "warnings"), [(1600, 1), (416, 0)])
+def test_job_whose_debt_is_cut_warns(client, limit, cost, warnings):
+    upload = task(name="upload", key="channel", cost=cost)(lambda: None)
+    client.set_limits("default", **{limit: 10_000 / 86_400})
+    job = upload.enqueue()
+
+    with capture_logs() as logs:
+        Worker([upload]).run_until_idle()
+
+    assert ["a cost of 416" in each for each in (*log_of(client, job), *advice_in(logs))] == [True] * 2 * warnings
+
+
+@pytest.mark.parametrize(
+    ("value", "advice"),
+    [
+        (list(range(9)), "keeps 8 values"),
+        ("x" * 60, "must fit 64 bytes"),
+        ({"id": 1}, "must be a string, a number"),
+        ([None, "", *range(6)], None),
+    ],
+)
+def test_search_value_that_is_left_out_warns_once(caplog, value, advice):
+    find = task(name="find", search=["order"])(lambda order: None)
+
+    find.job(value), find.job(value)
+
+    assert [advice in message for message in caplog.messages] == [True] * bool(advice)
+
+
+@pytest.mark.parametrize(("longest", "warnings"), [(60, 1), (3600, 0), (None, 0)])
+def test_retry_delay_above_its_own_maximum_warns(caplog, longest, warnings):
+    task(retry_delay=3600, max_retry_delay=longest)(export)
+
+    assert ["is cut to the 60 s" in message for message in caplog.messages] == [True] * warnings
+
+
+@pytest.mark.parametrize(("delay_s", "longest_s", "warnings"), [(3600, 600, 1), (5, 1, 0)])
+async def test_worker_warns_if_its_retry_delay_is_cut(redis_url, caplog, delay_s, longest_s, warnings):
+    async with a_worker(redis_url, thread, retry_delay_s=delay_s, max_retry_delay_s=longest_s) as worker:
+        await eventually(lambda: worker.is_claiming)
+
+    assert caplog.text.count("Raise LEASEFORGE_MAX_RETRY_DELAY") == warnings
+
+
+@pytest.mark.parametrize(("variable", "warnings"), [("", 1), ("redis://jobs", 0)])
+def test_configured_url_that_a_worker_ignores_warns(monkeypatch, caplog, variable, warnings):
+    monkeypatch.setattr(url, "configured_url", "redis://shop")
+    monkeypatch.setenv("LEASEFORGE_REDIS_URL", variable)
+
+    url.warn_if_ignored(variable or "redis://default")
+
+    assert caplog.text.count("ignores configure(url=...)") == warnings

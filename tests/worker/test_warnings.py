@@ -16,7 +16,8 @@ from leaseforge import Client, Continue, PermanentFailure, Retry, Steps, Worker,
 from leaseforge import Retry as TryLater
 from leaseforge.client import url
 from leaseforge.client.default import redirect_to
-from leaseforge.model import carried, mistakes
+from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.model import carried, limits, mistakes
 from leaseforge.tasks.registry import Registry
 from leaseforge.testing import EagerClient, run_task
 from leaseforge_worker.jobs.job import Stop
@@ -439,6 +440,15 @@ def test_search_value_that_is_left_out_warns_once(caplog, value, advice):
     find.job(value), find.job(value)
 
     assert [advice in message for message in caplog.messages] == [True] * bool(advice)
+
+
+@pytest.mark.parametrize(("fields", "warnings"), [(["a", "b", "c"], 1), (["a"], 0)])
+def test_too_many_search_fields_warn(client, caplog, monkeypatch, fields, warnings):
+    monkeypatch.setattr(limits, "MAX_PUBLISHED_SEARCH_FIELDS", 2)
+
+    client.run(publish_search_fields({"find": fields}))
+
+    assert caplog.text.count("limit of 2 search fields") == warnings
 
 
 @pytest.mark.parametrize(("longest", "warnings"), [(60, 1), (3600, 0), (None, 0)])

@@ -75,7 +75,14 @@ def publish_search_fields(fields: FieldsByType) -> Call[int]:
     """Replaces the fields of these job types. Returns the number of fields of all types."""
     rest = [word for job_type, names in fields.items() for word in (job_type, " ".join(names))]
     args = (("limit", limits.MAX_PUBLISHED_SEARCH_FIELDS),)
-    return script_call("publish_search_fields", SYSTEM, args, int, rest)
+    return script_call("publish_search_fields", SYSTEM, args, _read_field_count, rest)
+
+
+def _read_field_count(count: int) -> int:
+    if count >= limits.MAX_PUBLISHED_SEARCH_FIELDS:
+        limit = f"Tasks have reached the limit of {limits.MAX_PUBLISHED_SEARCH_FIELDS:,} search fields"
+        warn_once(f"{limit}, so jobs that are enqueued by name may lack the oldest ones. Remove some from `search`")
+    return count
 
 
 def read_fields_by_type(raw: Sequence[bytes]) -> FieldsByType:

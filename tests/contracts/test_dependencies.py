@@ -36,10 +36,12 @@ ALLOWED = {
     "engine/leaseforge/model/retry_policy.py: _keeps_steps",
     "engine/leaseforge/model/retry_policy.py: _payload",
     "engine/leaseforge/model/retry_policy.py: _revision",
-    # Methods of our own public classes, which users must not call.
+    # Members of our own public classes, which users must not use.
     "engine/leaseforge/client/default.py: _store_job",
     "engine/leaseforge/celery/app.py: _find_task",
+    "engine/leaseforge/celery/result.py: _make_deferred_call",
     "engine/leaseforge/celery/result.py: _read",
+    "engine/leaseforge/celery/result.py: _ref",
     "engine/leaseforge/celery/settings.py: _find",
     "worker/leaseforge_worker/program.py: _run",
     # Only compared with the names of frames. test_waiting_loops.py notices a change on each Python.

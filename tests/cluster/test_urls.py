@@ -18,9 +18,9 @@ from leaseforge.store.sync_store import connect_sync
 from tests.cluster.redis_cluster import OwnCluster
 from tests.deploy.proxies import certificate
 from tests.support.leaseforge_processes import LEASEFORGE
+from tests.support.ports import free_port
 from tests.support.processes import ProcessGroup
 from tests.support.servers import launch_server, server_binary
-from tests.support.waiting import free_port
 
 PASSWORD = "p@/?#+&%:,[ä"
 

@@ -11,9 +11,10 @@ import redis
 
 from leaseforge.features.embedded.binary import ServerBinary
 from tests.cluster.redis_cluster import Node, OwnCluster, running_node
+from tests.support.ports import free_port
 from tests.support.processes import Process, ProcessGroup
 from tests.support.servers import IS_CLUSTER, Databases, chosen_binary, server_binary, start_server
-from tests.support.waiting import eventually_sync, free_port
+from tests.support.waiting import eventually_sync
 
 DOWN_AFTER_MS = 2000
 REPLICATION = {"repl-diskless-sync-delay": "0", "shutdown-timeout": "0"}

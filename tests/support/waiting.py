@@ -6,8 +6,6 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar, overload
 
-from tests.support.ports import free_port as free_port
-
 Value = TypeVar("Value")
 PATIENCE_S = 30.0
 """How long a test waits for something that should happen. Only a failing test, or a busy machine, uses it up."""

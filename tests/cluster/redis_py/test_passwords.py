@@ -24,8 +24,9 @@ from tests.support.leaseforge_processes import (
     start_gateway,
     start_worker,
 )
+from tests.support.ports import free_port
 from tests.support.servers import chosen_binary
-from tests.support.waiting import eventually_sync, free_port
+from tests.support.waiting import eventually_sync
 
 MARK = "canary"
 REDIS_PASSWORD, SENTINEL_PASSWORD = f"{MARK}-of-redis", f"{MARK}-of-sentinel"

@@ -9,7 +9,8 @@ from leaseforge.model.errors import StoreUnavailable
 from leaseforge.store.server_check import layout_call
 from tests.cluster.topologies import paused, sentinel_topology
 from tests.engine.store.any_store import open_store
-from tests.support.waiting import eventually, free_port
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.parametrize("kind", ["sync", "async"])
 

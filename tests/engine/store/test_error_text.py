@@ -11,7 +11,7 @@ from leaseforge.store.error_text import hide_passwords
 from leaseforge.store.retry import to_store_error
 from leaseforge.store.sync_store import connect_sync
 from tests.engine.store.any_store import open_store
-from tests.support.waiting import free_port
+from tests.support.ports import free_port
 
 IN_HANDSHAKE = "the server closed the connection in the TLS handshake, as Redis does at maxclients"
 

@@ -14,7 +14,7 @@ from leaseforge.model.jobs import JobState
 
 def open_slow_retry(console: Console) -> None:
     console.page.locator("#errors").get_by_role("checkbox").check()
-    console.page.locator("#selection").get_by_role("button", name="Retry…").click()
+    console.page.locator("#selection").get_by_role("button", name="Retry…", exact=True).click()
     console.dialog.get_by_text("Change speed and stop rule").click()
     console.dialog.get_by_label("Jobs per second").fill("10")
 
@@ -82,7 +82,7 @@ def test_selected_jobs_are_deleted_and_a_closed_dialog_changes_nothing(
     for box in page.locator("#errors tbody").get_by_role("checkbox").all():
         box.check()
     expect(bar.get_by_role("status")).to_have_text("5 selected")
-    bar.get_by_role("button", name="Retry…").click()
+    bar.get_by_role("button", name="Retry…", exact=True).click()
     expect(console.dialog).to_contain_text("Retry 5 dead jobs?")
     console.watch.check()
     console.dialog.get_by_label("the disk is full").uncheck()

@@ -45,6 +45,7 @@ def test_a_queue_is_purged_with_tab_and_enter(visit: Callable[..., Console], pro
     keys.type(ADMIN[1])
     keys.press("Enter")
     expect(console.heading()).to_contain_text(queue)
+    page.wait_for_load_state()  # when it has loaded, Chromium returns the focus to the target of the skip link
     keys.press("Tab")
     expect(page.get_by_role("link", name="Skip to content")).to_be_focused()
     keys.press("Enter")

@@ -52,7 +52,9 @@ async def test_row_offers_to_move_its_jobs(operator: Visitor, store: Store) -> N
     for _ in range(2):
         await fail(store, "KeyError")
 
-    assert "Retry… Move and retry 2 jobs…" in await operator.text(FAILED)
+    link = re.search(r'href="([^"]+)"[^>]*>Move and retry 2 jobs…', (await operator.get(FAILED)).text)[1]
+
+    assert re.search("Move dead jobs .* Queue mail .* Move to", await operator.text(html.unescape(link)))
 
 
 async def test_viewer_sees_escaped_errors_and_no_actions(viewer: Visitor, store: Store) -> None:

@@ -19,6 +19,7 @@ from leaseforge_auth.access.permissions import Role
 from leaseforge_console.jobs.views import JobsPage
 from tests.api.support import kill_job
 from tests.console.browsing import Visitor, live_regions, words
+from tests.support.invalid_data import store_unchecked_job
 
 
 @pytest.fixture
@@ -169,3 +170,9 @@ async def test_the_panel_masks_secrets_and_respects_permissions(
 
     assert ("<ada>" in text, "Cancel…" in text) == (is_allowed, is_allowed)
     assert "hunter2" not in text
+
+
+async def test_long_type_name_wraps_between_its_words_and_stays_text(viewer: Visitor, store: Store) -> None:
+    await store.run(store_unchecked_job(queue="default", type="<b>billing.invoices.send_statement"))
+
+    assert "&lt;b&gt;billing.<wbr>invoices.<wbr>send_<wbr>statement" in (await viewer.get("/console/jobs")).text

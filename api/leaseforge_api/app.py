@@ -33,6 +33,7 @@ from leaseforge_api.taskforge.routes import taskforge_router
 from leaseforge_api.version import VERSION
 from leaseforge_auth.access.addresses import request_address
 from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.key_ring import derive
 
 if TYPE_CHECKING:
     from leaseforge.observability.tracing_sdk import Recording
@@ -93,6 +94,7 @@ def create_app(
                 "live": runtime.live,
                 "store": runtime.store,
                 "audit_refusal": runtime.services.authenticate.audit_refusal,
+                "payload_digest_key": derive(settings.auth.auth_secret[0], "leaseforge payload digest"),
                 "enqueuer": runtime.enqueuer,
                 "history": runtime.history,
                 "journal": runtime.meters.journal,

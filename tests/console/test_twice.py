@@ -14,7 +14,9 @@ import httpx
 import pytest
 from litestar import Litestar
 
+from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.jobs import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
@@ -242,8 +244,12 @@ async def installation(store: Store, app: Litestar, redis_url: str) -> Installat
             job_id = made.forms[f"/console/jobs/{{job_id}}/steps/{{number}}/{answer}"].action.split("/")[3]
             page = f"/console/waits/confirm?action={verb}&wait={job_id}.1"
             made.take_forms(page, (await visitor.get(page)).text)
-        edit = made.forms["/console/jobs/{job_id}/edit"]
-        made.take_forms(edit.action, (await visitor.post(edit.action, edit.fields)).text)
+        for state in ("retrying", "dead"):
+            made.forms.pop("/console/jobs/{job_id}/edit", None)
+            page = f"/console/jobs/{(await store.run(list_jobs(state, JobState(state)))).items[0].id}/edit"
+            made.take_forms(page, (await visitor.get(page)).text)
+            edit = made.forms["/console/jobs/{job_id}/edit"]
+            made.take_forms(edit.action, (await visitor.post(edit.action, edit.fields)).text)
         await _add_paused_operation(made, store, visitor)
         made.remember(redis_url, visitor)
     return made

@@ -1,4 +1,4 @@
-"""Routes that act on one job: retry, requeue, reprioritise, reschedule, cancel, reveal, delete, restore."""
+"""Routes that act on one job: retry, edit, requeue, reprioritise, reschedule, cancel, reveal, delete, restore."""
 
 from functools import partial
 
@@ -7,12 +7,16 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, FromQuery, JSONBody
 from msgspec import UNSET
 
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import Job
 from leaseforge.model.json_depth import check_json_depth
+from leaseforge.model.redaction import MASK
 from leaseforge_api.action_access import performs
 from leaseforge_api.dependencies import ActionCtx, ReaderDep
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import (
     ActionRequest,
+    EditRequest,
     ReprioritiseRequest,
     RequeueRequest,
     RescheduleRequest,
@@ -21,10 +25,12 @@ from leaseforge_api.jobs.requests import (
     RevealRequest,
 )
 from leaseforge_api.jobs.schemas import JobResponse, revealed_contents, revealed_value
+from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.jobs import (
     cancel_job,
     delete_kept_job,
+    edit_job,
     reprioritise_job,
     requeue_job,
     reschedule_job,
@@ -34,6 +40,7 @@ from leaseforge_control.actions.jobs import (
 )
 from leaseforge_control.actions.steps import reveal_step
 from leaseforge_control.jobs.offload import content_size, run_sized
+from leaseforge_control.masking import masked_json
 
 
 @post("/{job_id:str}/retry", summary="Retry a job", **performs(catalog.JOB_RETRY))
@@ -50,6 +57,29 @@ async def retry_with_payload(job: JobAction, data: RetryRequest | None) -> JobRe
     return await job.run_and_show(
         "retry", partial(retry_job, payload=payload, from_step=data.from_step if data else None)
     )
+
+
+@post("/{job_id:str}/edit", summary="Edit a job", **performs(catalog.JOB_EDIT))
+async def edit(job: NamedDependency[JobAction], data: JSONBody[EditRequest]) -> JobResponse:
+    """Gives a job that waits for a retry a new payload, and runs it now. It keeps its failures and its steps.
+
+    It also needs `delayed:write`, and with `old_payload` also `payloads:read`.
+    """
+    payload = bytes(data.payload)
+    check_json_depth(payload, "payload")
+
+    def is_seen(stored: Job) -> bool:
+        if MASK.encode() in payload and MASK.encode() not in (stored.payload or b""):
+            raise BadInput([FieldProblem("payload", f"contains {MASK}: send the real value")])
+        if data.old_payload is UNSET:
+            return True
+        job.context.identity.require(Permission.PAYLOADS_READ, stored.queue)
+        try:
+            return bool(masked_json(stored.payload or b"") == masked_json(bytes(data.old_payload)))
+        except ValueError:
+            return False
+
+    return await job.run_and_show("edit", partial(edit_job, payload=payload, is_seen=is_seen))
 
 
 @post("/{job_id:str}/requeue", summary="Requeue an ended job", **performs(catalog.JOB_REQUEUE))
@@ -105,7 +135,7 @@ async def restore(job: NamedDependency[JobAction], data: JSONBody[ActionRequest 
 
 job_actions_router = Router(
     "/jobs",
-    route_handlers=[retry, requeue, reprioritise, reschedule, cancel, reveal, remove, restore],
+    route_handlers=[retry, edit, requeue, reprioritise, reschedule, cancel, reveal, remove, restore],
     dependencies=JOB_ACTION,
     tags=["jobs"],
 )

@@ -112,6 +112,18 @@ class RetryRequest(Struct, frozen=True, forbid_unknown_fields=True):
     from_step: int | str | None = None
 
 
+class EditRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """The whole new payload, and the reason for the edit.
+
+    `old_payload` is the payload as you have read it, with its masks. If the task has replaced it since, the edit is
+    refused.
+    """
+
+    payload: Raw
+    old_payload: Raw | UnsetType = UNSET
+    reason: Reason | None = None
+
+
 class RequeueRequest(Struct, frozen=True, forbid_unknown_fields=True):
     """`from_step`, a number or a name, and all later steps run again. Without it, a completed job repeats all steps."""
 

@@ -1,15 +1,15 @@
-"""Actions on one job: retry, requeue, promote, reprioritise, reschedule, cancel, delete, restore, reveal.
+"""Actions on one job: retry, edit, requeue, promote, reprioritise, reschedule, cancel, delete, restore, reveal.
 
 `action_id` identifies one request. Sent again with the same `action_id`, an action changes nothing and returns
 `ResultCode.ALREADY_DONE`. A caller that has read the job passes its `queue`, which saves a search of all queues.
 All functions raise JobNotFound, and InvalidTransition if the job's state does not allow the action.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime
 
 from leaseforge.core.queries.jobs import get_job, get_job_summary
-from leaseforge.core.transitions import job_actions
+from leaseforge.core.transitions import edit, job_actions
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, JobState, ResultCode
 from leaseforge.model.steps import check_step
@@ -19,6 +19,7 @@ from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.jobs.offload import run_sized
 from leaseforge_control.reads.reader import Reader, load_job
 
 
@@ -43,6 +44,29 @@ async def retry_job(
         context.note(payload_changed=payload != before, bytes_before=len(before))
     plan = job_actions.retry_job(job_id, queue=job.queue, action_id=action_id, payload=payload, from_step=from_step)
     return await _run(context, log_events.JOB_REPLAYED, job_id, plan)
+
+
+async def edit_job(
+    context: ActionContext,
+    job_id: str,
+    *,
+    action_id: str,
+    queue: str | None = None,
+    payload: bytes,
+    is_seen: Callable[[Job], bool],
+) -> ResultCode:
+    """Gives a job that waits for a retry a new payload, and runs it now. Raises NotPermitted.
+
+    `is_seen` gets the stored job, and says whether the caller's edit started from its payload.
+    """
+    job = await authorize_job(context, job_id, queue)
+    context.identity.require(Permission.DELAYED_WRITE, job.queue)
+    job = await context.store.run(get_job(job_id, queue=job.queue))
+    before = job.payload or b""
+    context.note(payload_changed=payload != before, bytes_before=len(before))
+    old_payload = before if await run_sized(len(before), is_seen, job) else None
+    plan = edit.edit_job(job_id, queue=job.queue, action_id=action_id, payload=payload, old_payload=old_payload)
+    return await _run(context, log_events.JOB_EDITED, job_id, plan)
 
 
 async def requeue_job(

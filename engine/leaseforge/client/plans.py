@@ -13,6 +13,7 @@ from leaseforge.core.queries.moves import follow_job
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.queries.steps import list_steps
 from leaseforge.core.transitions import job_actions, queue_actions, steps
+from leaseforge.core.transitions.edit import edit_job
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.features.batches import producer
 from leaseforge.features.search.composition import Composition, get_composition
@@ -194,12 +195,30 @@ def cancel(job: JobOrId, action_id: str | None, *, interrupt: bool = True) -> Pl
 
 def retry(job: JobOrId, payload: object, from_step: int | str | None, action_id: str | None) -> Plan[bool]:
     """Retries a dead job. `...` keeps its payload, because None is a payload too."""
-    body = None if payload is ... else encode_payload(payload)
+    body = None if payload is ... else _encode_new_payload(job, payload)
+    action = partial(job_actions.retry_job, payload=body, from_step=from_step, action_id=_or_random(action_id))
+    return _try_action(job, action)
+
+
+def edit(job: JobOrId, payload: object, old_payload: bytes | None, action_id: str | None) -> Plan[bool]:
+    """Replaces the payload of a job that waits for a retry."""
+    if old_payload is not None and not isinstance(old_payload, bytes):
+        raise BadInput([FieldProblem("old_payload", "must be bytes: pass `client.job(job).payload`")])
+    body, action_id = _encode_new_payload(job, payload), _or_random(action_id)
+
+    def act(job_id: str, *, queue: str | None) -> Plan[ResultCode]:
+        old = (yield from get_job(job_id, queue=queue)).payload or b"" if old_payload is None else old_payload
+        return (yield from edit_job(job_id, queue=queue, action_id=action_id, payload=body, old_payload=old))
+
+    return _try_action(job, act)
+
+
+def _encode_new_payload(job: JobOrId, payload: object) -> bytes:
+    body = encode_payload(payload)
     # Redis would get the search tags from the shorter payload.
     if body and isinstance(job, JobRef) and job.task and not job.task.search:
         body = job.task.codec.without_unset_fields(payload, body)
-    action = partial(job_actions.retry_job, payload=body, from_step=from_step, action_id=_or_random(action_id))
-    return _try_action(job, action)
+    return body
 
 
 def requeue(job: JobOrId, from_step: int | str | None, action_id: str | None) -> Plan[bool]:

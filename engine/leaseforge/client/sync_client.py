@@ -231,6 +231,16 @@ class Client:
         """
         return self.run(plans.requeue(job, from_step, action_id))
 
+    def edit(
+        self, job: JobOrId, payload: object, /, *, old_payload: bytes | None = None, action_id: str | None = None
+    ) -> bool:
+        """Gives a job that waits for a retry a new payload, and runs it now. Returns False for any other job.
+
+        It keeps its failures, its steps and its place among ordered jobs. Pass the `Job.payload` that you have read as
+        `old_payload`: the call then returns False if the task has replaced it since, for example with `Continue`.
+        """
+        return self.run(plans.edit(job, payload, old_payload, action_id))
+
     def run_now(self, job: JobOrId, /, *, action_id: str | None = None) -> bool:
         """Makes a scheduled or retrying job ready. Returns False if it is in another state."""
         return self.run(plans.run_now(job, action_id))

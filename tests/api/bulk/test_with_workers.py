@@ -214,6 +214,16 @@ def test_moved_line_keeps_its_order_and_leaves_only_its_running_job(site):
     assert (site.events("main"), site.events("target")) == ([0], list(range(1, 60)))
 
 
+def test_edit_mends_a_line_that_a_bad_payload_blocks(site):
+    jobs = site.client.enqueue_many(tasks.parse_event.job(number) for number in ("0", "one", "2", "3"))
+    eventually_sync(lambda: site.client.job(jobs[1]).failures > 1, within_s=60)
+
+    eventually_sync(lambda: site.client.edit(jobs[1], {"number": "1"}), within_s=60)
+
+    site.client.result(jobs[3], timeout=60)
+    assert site.events() == [0, 1, 2, 3]
+
+
 def start_batch(site, members):
     """Its final job is in a queue that sorts after that of its members."""
     options = {"tags": ["chosen"]}

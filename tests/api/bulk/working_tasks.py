@@ -117,6 +117,11 @@ async def event(number: int):
     await asyncio.sleep(0.005)
 
 
+@task(queue="main", key="acme", ordered=True, max_attempts=0, retry_delay=0.05, max_retry_delay=0.05)
+async def parse_event(number: str):
+    note("event", int(number))
+
+
 @task(queue="main", key=lambda key: key, ordered=True, retry_delay=0.01)
 async def slow_event(key: str, number: int, part: int = 1):
     note(key, number)

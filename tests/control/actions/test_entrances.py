@@ -66,6 +66,7 @@ TABLE = [
         "jobs.export", "jobs:read", "", "GET /console/export/jobs.csv,GET /console/export/jobs.jsonl", like="/jobs/new"
     ),
     Row("job.retry", "jobs:write", f"{JOB}/retry {JOB}/edit/retry", "POST /api/jobs/*/retry"),
+    Row("job.edit", "jobs:write", f"{JOB}/edit/run", "POST /api/jobs/*/edit", {"payload": {"mended": True}}),
     Row("job.requeue", "jobs:write", f"{JOB}/requeue", "POST /api/jobs/*/requeue"),
     Row("job.promote", "delayed:write", f"{JOB}/promote", "POST /api/delayed/*/promote"),
     Row("job.move", "jobs:write", f"{JOB}/move"),

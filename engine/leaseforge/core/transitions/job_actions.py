@@ -159,14 +159,17 @@ def retry_job(
     Raises JobNotFound, InvalidTransition, UniqueKeyTaken, StepNotFound.
     """
     check_replay(action_id, payload)
-    search: tuple[str, ...] = ()
-    if payload is not None:
-        job = yield from get_job_summary(job_id, queue=queue)
-        fields = sorted((yield from list_search_fields()), key=lambda field: field.position)
-        names = [field.name for field in fields if field.type == job.type]
-        search = search_tags(payload, names + [tag.partition(":")[0] for tag in job.search])
+    search = () if payload is None else (yield from find_search_tags(job_id, queue, payload))
     act = partial(retry_call, action_id=action_id, payload=payload, search=search)
     return (yield from _replay("retry", job_id, queue, act, from_step))
+
+
+def find_search_tags(job_id: str, queue: str | None, payload: bytes) -> Plan[tuple[str, ...]]:
+    """Returns the search tags that a job gets with a new payload. Raises JobNotFound."""
+    job = yield from get_job_summary(job_id, queue=queue)
+    fields = sorted((yield from list_search_fields()), key=lambda field: field.position)
+    names = [field.name for field in fields if field.type == job.type]
+    return search_tags(payload, names + [tag.partition(":")[0] for tag in job.search])
 
 
 def requeue_job(

@@ -5,6 +5,7 @@ from collections import Counter
 
 import pytest
 
+from leaseforge.core.transitions.edit import edit_job
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job, restore_job, retry_job
 from leaseforge.core.transitions.journal_setting import disable_journal, enable_journal
@@ -88,6 +89,22 @@ async def test_a_job_comes_back_with_the_payload_and_the_priority_that_its_retry
 
     job = live_queue.job(job_id)
     assert (job.state, job.payload, job.priority) == (JobState.RETRYING, revision.payload, 3)
+
+
+@pytest.mark.parametrize("delay_ms", [0, 60_000], ids=["ready", "retrying"])
+async def test_a_job_comes_back_with_its_edited_payload(journal_dsn, store, live_queue, delay_ms):
+    job_id = live_queue.add(payload=b"1")
+    live_queue.settle(live_queue.claim_one(), Outcome.FAIL, error_kind="KeyError", delay_ms=delay_ms)
+    live_queue.sweep()
+    await copy_all(store, journal_dsn)
+    live_queue.run(edit_job(job_id, action_id="op", payload=b"2", old_payload=b"1"))
+    await copy_all(store, journal_dsn)
+    live_queue.raw.flushdb()
+
+    await reconcile(store, journal_dsn)
+
+    job = live_queue.job(job_id)
+    assert (job.state, job.payload, job.failures) == (JobState.READY, b"2", 1)
 
 
 async def test_attempts_failures_and_content_of_a_restored_job_are_kept(

@@ -1,0 +1,45 @@
+-- edit_job: retrying | held -> ready, and ready -> ready, with another payload
+--
+-- An operator mends a job that waits for a retry, and it runs at once. A ready or held job waits for one if it has
+-- failed. The job keeps its place in its line, its failures, its steps and its expiry.
+--
+-- It is refused if its payload is no longer the one that the operator has seen, for example after a `Continue`.
+-- `rev` cannot show that: it rises with each retry.
+--
+-- keys guard, meta, counts, ready, running, scheduled, retrying, wake
+-- ARGV[1] id        text  the job
+-- ARGV[2] action_id text  id of the operator's action; a repeated id returns already_done
+-- ARGV[3] seen      text  SHA-1 of the payload that is replaced
+-- ARGV[4] payload   bytes the new payload
+-- ARGV[5] search    text  JSON list of the search tags of the new payload, or empty
+-- returns answer (ok, already_done, not_found, conflict), the job's state, empty; traced transitions, if any
+-- flags allow-oom
+-- uses queue, waiting, replay, promote_job
+
+-- `waits_for_retry` in model/jobs.py has the same rule.
+local function waits_for_retry(job)
+  local has_failed = int_or_zero(job.failures) + int_or_zero(job.recoveries) > 0
+  return job.state == 'retrying' or (has_failed and (job.state == 'ready' or job.waits == 'key'))
+end
+
+local function edit_job(K, A)
+  local id, action_id = A[1], A[2]
+  local job, reply = load_waiting_job(K, id, action_id)
+  if not job then
+    return reply
+  end
+  if not waits_for_retry(job) then
+    return { 'conflict', 'not waiting for a retry' }
+  end
+  if redis.sha1hex(read_payload(id) or '') ~= A[3] then
+    return { 'conflict', 'waiting with a newer payload' }
+  end
+  if job.state == 'ready' then
+    update_job(job, { last_op = action_id })
+    reply = { 'ok', job.state }
+  else
+    reply = promote_job(K, { id, action_id })
+  end
+  edit_payload(id, A[4], A[5])
+  return reply
+end

@@ -1,0 +1,72 @@
+"""Editing a job that waits for a retry over HTTP."""
+
+import pytest
+
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.validation import new_job
+from tests.api.bulk.test_operations import limited
+from tests.api.support import claim_next, settle
+
+PAYLOAD = b'{"amount": 12.50, "password": "hunter2"}'
+MENDED = {"amount": 13, "password": "hunter2"}
+
+
+@pytest.fixture
+async def job_id(store):
+    job = await store.run(enqueue_job(new_job("echo", PAYLOAD, content_type="application/json")))
+    await settle(store, await claim_next(store, "default"), Outcome.FAIL, error_kind="KeyError", delay_ms=60_000)
+    return job.id
+
+
+async def test_edit_is_done_once_and_audited_without_the_payload(client, admin, store, job_id):
+    path = f"/api/jobs/{job_id}"
+    body = {"payload": MENDED, "old_payload": (await client.get(path, headers=admin)).json()["payload"]}
+
+    answers = [await client.post(f"{path}/edit", json=body, headers=admin | {"Idempotency-Key": "k"}) for _ in range(2)]
+
+    assert [(each.status_code, each.json()["status"], each.json()["failures"]) for each in answers] == [
+        (200, "ready", 1)
+    ] * 2
+    assert (await store.run(get_job(job_id))).payload == b'{"amount":13,"password":"hunter2"}'
+    audit = await client.get("/api/audit?action=job.edit", headers=admin)
+    assert audit.json()["items"][-1]["detail"]["payload_changed"]
+    assert "hunter2" not in audit.text + answers[0].text
+
+
+@pytest.mark.parametrize(
+    ("body", "status", "message"),
+    [
+        ({"payload": MENDED, "old_payload": {"amount": 1, "password": "[masked]"}}, 409, "newer payload"),
+        ({"payload": MENDED | {"password": "[masked]"}}, 400, "send the real value"),
+        ({}, 400, "payload"),
+    ],
+)
+async def test_edit_that_would_lose_data_is_refused(client, admin, store, job_id, body, status, message):
+    answer = await client.post(f"/api/jobs/{job_id}/edit", json=body, headers=admin)
+
+    assert (answer.status_code, message in answer.text) == (status, True)
+    assert (await store.run(get_job(job_id))).payload == PAYLOAD
+
+
+@pytest.mark.parametrize(
+    ("permissions", "body", "status"),
+    [
+        ("jobs:write", {}, 403),
+        ("delayed:write dlq:write", {}, 403),
+        ("jobs:write delayed:write", {"old_payload": {}}, 403),
+        ("jobs:write delayed:write", {}, 200),
+    ],
+)
+async def test_edit_needs_both_permissions(client, admin, store, job_id, permissions, body, status):
+    headers = await limited(client, admin, *permissions.split())
+
+    answer = await client.post(f"/api/jobs/{job_id}/edit", json={"payload": 1} | body, headers=headers)
+
+    assert (answer.status_code, "payload" in answer.json()) == (status, False)
+    assert (await store.run(get_job(job_id))).payload == (b"1" if status == 200 else PAYLOAD)
+
+
+async def test_retry_still_refuses_a_retrying_job(client, admin, job_id):
+    assert (await client.post(f"/api/jobs/{job_id}/retry", json={"payload": 1}, headers=admin)).status_code == 409

@@ -1,0 +1,110 @@
+"""A job that waits for a retry gets a new payload, and runs at once."""
+
+import pytest
+
+from leaseforge import BadInput, JobNotFound, PayloadTooLarge
+from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.limits import MAX_PAYLOAD_BYTES
+from leaseforge.model.retry_policy import Retry, revision_of
+from leaseforge.model.steps import StepKind
+from tests.engine.core.transitions.test_order import ORDERED, run_all
+from tests.support.audit import audit_all
+from tests.support.steps import save, start, steps_of, suspend
+
+
+@pytest.fixture
+def live_queue(live_queue):
+    yield live_queue
+    audit_all(live_queue.raw, live_queue.name)
+
+
+def fail(queue, job, delay_ms=60_000, **details):
+    queue.settle(job, Outcome.FAIL, error_kind="KeyError", delay_ms=delay_ms, **details)
+    return job.id
+
+
+@pytest.mark.parametrize("state", ["retrying", "ready", "held"])
+@pytest.mark.parametrize("payload", [2, "x" * 20_000], ids=["small", "large"])
+async def test_edited_job_runs_first_in_its_line_and_keeps_its_failures_and_steps(client, live_queue, state, payload):
+    job = start(live_queue, **ORDERED, expires_ms=3_600_000)
+    later = live_queue.add_many(2, **ORDERED)
+    save(live_queue, job, "charge")
+    fail(live_queue, job, 60_000 if state == "retrying" else 0)
+    if state == "held":
+        await client.pause(live_queue.name, key="acme")
+    live_queue.sweep()
+    before = live_queue.job(job.id)
+    assert (before.waits_for_retry, (before.waits_for and "held") or before.state) == (True, state)
+
+    assert await client.edit(job.id, payload)
+
+    edited = live_queue.job(job.id)
+    assert (edited.payload.strip(b'"'), edited.failures) == (str(payload).encode(), 1)
+    assert (edited.expires_at, list(steps_of(live_queue, job.id))) == (before.expires_at, ["charge"])
+    if state == "held":
+        assert run_all(live_queue) == []
+        await client.resume(live_queue.name, key="acme")
+    assert run_all(live_queue) == [job.id, *later]
+
+
+@pytest.mark.parametrize(
+    "end",
+    [
+        lambda queue, job: None,
+        lambda queue, job: queue.settle(job, Outcome.RELEASE),
+        lambda queue, job: suspend(queue, job, StepKind.SIGNAL),
+        lambda queue, job: queue.settle(job, Outcome.COMPLETE),
+        lambda queue, job: fail(queue, job, permanent="told_so"),
+    ],
+    ids=["running", "ready without a failure", "at a wait", "completed", "dead"],
+)
+async def test_other_jobs_are_refused(client, live_queue, end):
+    job = start(live_queue)
+    end(live_queue, job)
+
+    with live_queue.unchanged():
+        assert not await client.edit(job.id, 2)
+    assert not live_queue.job(job.id).waits_for_retry
+
+
+async def test_further_retries_do_not_refuse_an_edit_but_a_newer_payload_does(client, live_queue):
+    job_id = fail(live_queue, start(live_queue, payload=b"1"), 0)
+    seen = live_queue.job(job_id).payload
+    fail(live_queue, live_queue.claim_one(), 0, revision=revision_of(Retry(payload=5)))
+    assert not await client.edit(job_id, 2, old_payload=seen)
+
+    seen = live_queue.job(job_id).payload
+    fail(live_queue, live_queue.claim_one())
+
+    assert await client.edit(job_id, 6, old_payload=seen)
+
+
+async def test_repeated_edit_changes_nothing(client, live_queue):
+    job_id = fail(live_queue, start(live_queue))
+    await client.edit(job_id, 2, action_id="ticket")
+    fail(live_queue, live_queue.claim_one())
+
+    with live_queue.unchanged():
+        assert await client.edit(job_id, 2, action_id="ticket")
+
+
+async def test_search_finds_the_new_values(client, live_queue):
+    live_queue.run(publish_search_fields({"work": ("order",)}))
+    job_id = fail(live_queue, start(live_queue, payload=b'{"order":1}', search=("order:1",)))
+
+    await client.edit(job_id, {"order": 2})
+
+    assert [[job.id for job in await client.jobs(f"order:{number}")] for number in (1, 2)] == [[], [job_id]]
+
+
+async def test_bad_input_changes_nothing(client, live_queue):
+    job_id = fail(live_queue, start(live_queue))
+
+    with live_queue.unchanged():
+        with pytest.raises(PayloadTooLarge):
+            await client.edit(job_id, "x" * MAX_PAYLOAD_BYTES)
+        with pytest.raises(BadInput, match="old_payload"):
+            await client.edit(job_id, 2, old_payload={})
+        with pytest.raises(JobNotFound):
+            await client.edit("00000000-0000-4000-8000-000000000000", 2)

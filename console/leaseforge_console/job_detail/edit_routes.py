@@ -16,6 +16,7 @@ from leaseforge_auth.audit.action import action_of
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.job_detail import edit_views as views
 from leaseforge_console.job_detail.action_routes import run_action
+from leaseforge_console.job_detail.effects import list_effects
 from leaseforge_console.job_detail.json_text import Fault
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
@@ -50,6 +51,7 @@ async def review_changes(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
         "text": text,
         "diff": await asyncio.to_thread(views.compare, job, text),
         "is_changed": bool(edit),
+        "effects": await ctx.store.run(list_effects(job, "retry" if job.state is JobState.DEAD else "promote")),
     }
     return await ctx.render("job_detail/review.html", page, _INFO)
 

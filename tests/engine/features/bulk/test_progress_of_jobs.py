@@ -7,6 +7,7 @@ from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job, promote_job, reprioritise_job
 from leaseforge.core.transitions.steps import decide_step, signal_job, skip_step
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.bulk.rounds import FINISHED
 from leaseforge.model.jobs import JobState
 from leaseforge.model.steps import StepKind
 from tests.engine.features.bulk.test_collecting import bring
@@ -185,6 +186,19 @@ def test_jobs_that_a_claim_holds_during_the_count_are_counted(live_queue, runner
     runner.collect(operation)
 
     assert runner.chosen(operation) == ids[::-1]
+
+
+def test_count_ends_while_jobs_retry_faster_than_it_reads(live_queue, runner):
+    ids = bring(live_queue, JobState.RETRYING, 150)
+    operation = runner.create("cancel", queue=live_queue.name)
+
+    for _ in range(10):
+        runner.step(operation)
+        for job_id in runner.chosen(operation):
+            live_queue.raw.zincrby(live_queue.key("retrying"), 60_000, job_id)
+
+    assert runner.step(operation) == FINISHED
+    assert sorted(runner.chosen(operation)) == sorted(ids)
 
 
 def test_running_job_that_returns_to_a_set_that_was_read_is_counted(live_queue, runner):

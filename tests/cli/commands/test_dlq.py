@@ -4,9 +4,11 @@ from typing import Any
 
 import pytest
 
+from leaseforge.core.transitions.worker import exchange_call
 from leaseforge.features.bulk.actions import list_operations
 from leaseforge.model.jobs import JobState
 from leaseforge.store.sync_store import SyncStore
+from leaseforge_cli.api_client import bulk
 from leaseforge_cli.api_client.client import ApiClient
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run, add, kill, state
@@ -77,6 +79,21 @@ def test_jobs_of_a_query_are_changed_only_after_their_count_is_confirmed(run: Ru
 
     assert run(*command, "--yes").out.endswith("changed 1 of 1 job\n")
     assert [state(api_store, id_) for id_ in ids] == ["ready", "dead"]
+
+
+def test_command_says_which_jobs_it_left_out_and_exits_with_0(run: Run, api_store: SyncStore, monkeypatch) -> None:
+    def claim(number):
+        api_store.run(exchange_call("cli.left", run_id="w", number=number, lease_ms=60_000, want=1, settlements=[]))
+
+    for _ in range(3):
+        add(api_store, "cli.left")
+    claim(1)
+    monkeypatch.setattr(bulk, "confirm", lambda *_, **__: claim(2))
+
+    ended = run("jobs", "bulk", "delete", "queue:cli.left")
+
+    assert (ended.code, "1 running job is not included" in ended.err) == (0, True)
+    assert ended.out.endswith("changed 1 of 2 jobs\nskipped 1 job: running at that moment; repeat the action\n")
 
 
 def test_waiting_job_gets_another_priority_time_and_queue(run: Run, api_store: SyncStore) -> None:

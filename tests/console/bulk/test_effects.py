@@ -28,7 +28,11 @@ async def test_page_gives_the_reason_for_each_job_that_was_left_out(operator, st
     await run(operator, store, path)
 
     page = await operator.text(path)
-    reasons = ("Skipped: ended in the meantime 1", "running at that moment; repeat the action 1", "already cancelled 1")
+    reasons = (
+        "Skipped: ended in the meantime 1",
+        "running at that moment; repeat the action 1",
+        "cancelled in the meantime 1",
+    )
     assert [text for text in ("Deleted 1", "1 running job is not included.", *reasons) if text not in page] == []
 
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 _SKIPS = {
     "other_action": "changed by another action, a signal or a newer request",
-    "cancelled": "already cancelled",
+    "cancelled": "cancelled in the meantime",
     "ended": "ended in the meantime",
     "running": "running at that moment; repeat the action",
     "left_query": "no longer in the query",

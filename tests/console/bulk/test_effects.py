@@ -9,7 +9,8 @@ from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.model.validation import new_job
 from tests.api.support import claim_job, claim_next, settle
-from tests.console.bulk.test_operations_pages import _allow_a_slow_machine, prepare, run, wait_for  # noqa: F401
+from tests.console.bulk.test_operations_pages import _allow_a_slow_machine, prepare, run, text_with  # noqa: F401
+from tests.support import eventually
 
 
 async def add(store, count, **fields):
@@ -42,6 +43,7 @@ async def test_dialog_without_jobs_says_that_they_are_running(operator, store):
     dialog = await operator.text(f"{await prepare(operator, action='delete', q='queue:default')}/run")
 
     assert ("1 running job is not included." in dialog, "No job matches" in dialog) == (True, False)
+    await eventually(lambda: text_with(operator, "/console/queues", "Jobs 1 operation "))
 
 
 @pytest.mark.parametrize(

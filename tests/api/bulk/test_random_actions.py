@@ -23,7 +23,7 @@ pytestmark = pytest.mark.slow
 
 CHANGES = ("reschedule", "reprioritise", "promote", "move")
 # A line has one kind of removal. With two, returning only one kind would leave a gap.
-REMOVALS = {"a": ("cancel", "requeue"), "b": ("delete", "restore"), "c": ("cancel", "requeue")}
+REMOVALS = {"a": ("cancel",), "b": ("delete",), "c": ("cancel",), "d": ("delete",)}
 RETURNED_STATE = {"requeue": "cancelled", "restore": "deleted", "retry": "dead"}
 
 
@@ -57,9 +57,9 @@ class RandomRun:
         self.jobs[query] = {job.id for job in self.client.enqueue_many(jobs)}
 
     def act(self, *, kills):
-        query = self.chance.choice([query for query in self.jobs if "bystander" not in query])
-        choices = [*REMOVALS.get(query.removeprefix("key:"), ("cancel", "delete", *RETURNED_STATE)) * 2, *CHANGES]
-        action = self.chance.choice([each for each in choices if self.is_useful(each, query)])
+        queries = [query for query in self.jobs if "bystander" not in query and (not kills or "key:" in query)]
+        choices = [(action, query) for query in queries for action in self.useful_actions(query)]
+        action, query = self.chance.choice(choices or [("promote", queries[0])])
         self.moved |= {query} if action == "move" else set()
         state = f" state:{RETURNED_STATE[action]}" if action in RETURNED_STATE else ""
         soon = {"at": (datetime.now(UTC) + timedelta(seconds=2)).isoformat()} if action == "reschedule" else {}
@@ -76,11 +76,15 @@ class RandomRun:
         if kills:
             self.replace_servers()
 
-    def is_useful(self, action, query):
-        if action in RETURNED_STATE:
-            return self.client.count_jobs(f"{query} state:{RETURNED_STATE[action]}").total > 0
+    def useful_actions(self, query):
+        """Returning jobs is as likely as all other actions together, so that most jobs keep working."""
+        states = dict(self.client.count_jobs(query).by_state)
+        states["deleted"] = self.client.count_jobs(f"{query} state:deleted").total
+        actions = [action for action, state in RETURNED_STATE.items() if states.get(state)] * 6
+        if any(states.get(state) for state in ("ready", "scheduled", "retrying")):
+            actions += [*REMOVALS.get(query.removeprefix("key:"), ("cancel", "delete")) * 2, *CHANGES]
         # A job that stayed behind would arrive after later ones in a second move.
-        return action != "move" or query not in self.moved
+        return [action for action in actions if action != "move" or query not in self.moved]
 
     def replace_servers(self):
         """Today's code leads again, because a count of 1.1.0 does not sort."""

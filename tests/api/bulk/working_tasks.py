@@ -125,7 +125,9 @@ async def parse_event(number: str):
 @task(queue="main", key=lambda key: key, ordered=True, retry_delay=0.01)
 async def slow_event(key: str, number: int, part: int = 1):
     note(key, number)
-    await asyncio.sleep(0 if is_set("gate") else 0.3)
+    if is_set("gate"):
+        return
+    await asyncio.sleep(0.3)
     if number % 7 == 0 and current_context().attempt == 1:
         raise ConnectionError("down")
     if number % 5 == 0 and part == 1:

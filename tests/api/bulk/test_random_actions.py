@@ -9,13 +9,17 @@ import asyncpg
 import pytest
 
 from leaseforge import Client
+from leaseforge.features.bulk.actions import get_operation
 from tests.api.bulk import working_tasks as tasks
 from tests.api.bulk.working_site import QUEUES, Site
 from tests.engine.features.journal.conftest import execute
 from tests.releases.add import checkout
 from tests.support import eventually_sync
 from tests.support.audit import audit_all
+from tests.support.bulk_rounds import Runner
 from tests.support.leaseforge_processes import LEASEFORGE, start_api_server, start_worker
+from tests.support.live_queue import LiveQueue
+from tests.support.processes import ProcessGroup
 from tests.support.raw_client import raw_client
 from tests.support.secure_redis import secure_url
 
@@ -124,9 +128,9 @@ class RandomRun:
 
 @pytest.fixture
 def run(processes, redis_url, tmp_path, chance):
-    def run(actions, *envs):
+    def run(actions, *envs, start=processes):
         (tmp_path / "effects").touch()
-        random_run = RandomRun(processes, redis_url, tmp_path, chance, envs or [{}])
+        random_run = RandomRun(start, redis_url, tmp_path, chance, envs or [{}])
         with ExitStack() as stack:
             stack.callback(random_run.client.close)
             stack.callback(lambda: random_run.site.http.close())
@@ -146,11 +150,34 @@ def test_lines_keep_their_order_and_only_matching_jobs_change(run, actions):
     run(actions)
 
 
+@pytest.fixture
+def earlier(tmp_path_factory):
+    """Starts processes, and has the environment for 1.1.0. Forked processes would have today's code."""
+    with checkout("519ac307") as (_, env), ProcessGroup(tmp_path_factory.mktemp("earlier")) as start:
+        yield start, {"PYTHONPATH": env["PYTHONPATH"]}
+
+
 @pytest.mark.soak
 @pytest.mark.timeout(900)
-def test_the_same_beside_a_server_and_a_worker_of_1_1_0(run):
-    with checkout("519ac307") as (_, env):
-        run(60, {}, {"PYTHONPATH": env["PYTHONPATH"]})
+def test_the_same_beside_a_server_and_a_worker_of_1_1_0(run, earlier):
+    start, env = earlier
+
+    run(60, {}, env, start=start)
+
+
+@pytest.mark.soak
+def test_server_of_1_1_0_that_takes_over_a_sorting_count_changes_nothing(earlier, redis_url):
+    start, env = earlier
+    with LiveQueue(redis_url) as queue:
+        queue.add_many(150, key="acme", ordered=True)
+        runner = Runner(queue)
+        operation = runner.create("delete")
+        runner.step(operation)
+
+        start_api_server(start, redis_url, env=env)
+
+        eventually_sync(lambda: queue.run(get_operation(operation.id)).state == "failed", within_s=60)
+        assert len(queue.ready()) == 150
 
 
 @pytest.mark.soak

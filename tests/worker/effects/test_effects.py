@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 import pytest
 
 from leaseforge import AsyncClient, JobNotFound, JobState, UniqueKeyTaken
-from leaseforge.core.transitions import children, follow_ups
+from leaseforge.core.transitions import children, follow_ups, messages
 from leaseforge.core.transitions.job_actions import restart_job
 from leaseforge.store.scripts import SCRIPTS
 from leaseforge_worker.loops import follow_up_forwarder, sweeper
@@ -51,12 +51,12 @@ def short_times(monkeypatch):
 @pytest.fixture
 def lossy_url(redis_url, monkeypatch, chance):
     """Loses a quarter of the replies of children in other queues, and a few replies of Redis."""
-    losses, receive = random.Random(chance.random()), follow_ups.receive_replies_call
+    losses, receive = random.Random(chance.random()), messages.receive_replies_call
 
     def receive_some(queue, replies):
         return receive(queue, [reply for reply in replies if losses.random() > 0.25])
 
-    monkeypatch.setattr(follow_ups, "receive_replies_call", receive_some)
+    monkeypatch.setattr(messages, "receive_replies_call", receive_some)
     with proxied(redis_url) as (proxy, url):
         # A worker that loses the reply of its start check exits, by design.
         start_check = SCRIPTS.load("layout_version").sha.encode()

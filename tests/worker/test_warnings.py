@@ -376,6 +376,18 @@ def test_producer_warns_once_of_a_constant_key_that_names_an_argument(caplog, fu
     assert [advice in message for message in caplog.messages] == [True] * bool(advice)
 
 
+def notify(address, **extra): ...
+def launch(countdown, **extra): ...
+
+
+@pytest.mark.parametrize(("function", "arguments", "warnings"), [(notify, ["ada"], 1), (launch, [], 0)])
+def test_countdown_that_lands_in_kwargs_warns_once(caplog, function, arguments, warnings):
+    jobs = [task(function).job(*arguments, countdown=60) for _ in range(2)]
+
+    assert all(b'"countdown":60' in job.payload for job in jobs)
+    assert ["using(delay=...)" in message for message in caplog.messages] == [True] * warnings
+
+
 def test_worker_warns_of_a_constant_key_at_its_start(client, caplog):
     Worker([task(unique="shop")(export)]).run_until_idle()
 

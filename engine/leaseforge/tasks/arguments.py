@@ -12,6 +12,7 @@ from msgspec import UNSET
 from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_request import JobOptions
+from leaseforge.model.mistakes import warn_once
 from leaseforge.model.redaction import is_secret, redacted_text
 from leaseforge.tasks.codec import EMPTY_PAYLOADS, UNCHECKED_ADVICE, Codec, UnusableAnnotation, split_object
 from leaseforge.tasks.errors import BadPayload
@@ -71,6 +72,9 @@ class ArgumentsCodec(Codec):
             if name in arguments:
                 raise self._bad_call(f"`{name}` is given twice")
             arguments[name] = value
+        if self._var_kwargs and "countdown" in kwargs and "countdown" not in self._named:
+            problem = f"task '{self._name}' gets `countdown` in **{self._var_kwargs.name}, so its job is not delayed"
+            warn_once(f"{problem}. For a delay, write using(delay=...). For an argument, add a parameter")
         return arguments
 
     def _without_supplied(self, count: int, kwargs: Arguments) -> list[str]:

@@ -238,7 +238,12 @@ TAKES_NAME = [
 ]
 SCHEDULE_NAMES = [name for name in NAMES if re.fullmatch(r"[a-z./:]+", name) and name not in (".", "..")]
 _CHANGES = {"alert": "{}", "name": "{}", "username": '{"disabled": false}', "schedule": '{"every_seconds": 60}'}
-_REQUIRED = {"reprioritise": '{"priority": 1}', "signals": '{"name": "paid"}', "decision": '{"approved": true}'}
+_REQUIRED = {
+    "reprioritise": '{"priority": 1}',
+    "signals": '{"name": "paid"}',
+    "decision": '{"approved": true}',
+    "edit": '{"payload": {}}',
+}
 # No such thing is what is said of an id that nothing can have, too; a name no queue can have is said to be wrong.
 MISSING = {
     "job_id": "job-not-found",

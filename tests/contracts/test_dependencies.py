@@ -43,6 +43,7 @@ ALLOWED = {
     "engine/leaseforge/celery/result.py: _read",
     "engine/leaseforge/celery/result.py: _ref",
     "engine/leaseforge/celery/settings.py: _find",
+    "engine/leaseforge/tasks/definition.py: _has_constant_key",
     "worker/leaseforge_worker/program.py: _run",
     # Only compared with the names of frames. test_waiting_loops.py notices a change on each Python.
     "worker/leaseforge_worker/runtime/safe_interrupts.py: Popen._communicate",

@@ -64,6 +64,8 @@ async def cancelled(ctx):
 TASKS = [thread, coroutine, isolated, slow, bad_payload, bad_step, waits, polls, cancelled]
 """
 PROGRAM = """
+import time
+from pathlib import Path
 from shop import *
 from leaseforge import AsyncClient, Worker, named_job
 from leaseforge.model.validation import new_job
@@ -87,6 +89,10 @@ with request, Client() as client:
     eager = EagerClient().result(EagerClient().enqueue(trace_id))
     Worker([*TASKS, trace_id], lease=3).run_until_idle(skip_delays=True, timeout=90)
     results = {"eager": eager, "untraced": list(map(client.result, untraced)), "context": named_job("any").context}
+# The end of a request starts a flush in a thread of the SDK, and the program's exit does not wait for that one.
+spans = Path("sentry-span.jsonl")
+while streaming and request.sampled and not (spans.exists() and '"request"' in spans.read_text()):
+    time.sleep(0.01)
 print("results:", json.dumps(results))
 """
 SHUTDOWN = """

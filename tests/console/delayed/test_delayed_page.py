@@ -94,7 +94,7 @@ async def test_chart_leaves_out_held_jobs_or_says_that_it_has_them(viewer, store
 
     bars = json.loads(html.unescape(re.search('data-chart="([^"]+)"', page)[1]))[-1]
     assert sum(int(bar.replace(",", "")) for bar in bars) == drawn
-    assert re.search("1 job in the next hour .* Scheduled 1 ", live_regions(page)["due"])
+    assert re.search("1 delayed job in the next hour .* Scheduled 1 ", live_regions(page)["due"])
     assert ("also include 1,001 held jobs" in page) is (held > 1000)
 
 

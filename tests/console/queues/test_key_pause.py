@@ -52,6 +52,12 @@ async def test_typed_key_is_trimmed_and_an_empty_one_does_not_pause_the_queue(
     assert (answer.status_code, await pauses(store)) == (status, (False, keys))
 
 
+async def test_list_does_not_call_the_queue_of_a_paused_key_paused(operator, store, job_id):
+    await store.run(pause_queue("mail", key=KEY))
+
+    assert 'data-label="Empty in">key paused<' in (await operator.get("/console/queues")).text
+
+
 async def test_pages_explain_a_paused_key_and_miss_no_worker(operator, store, job_id):
     await store.run(pause_queue("mail", key=KEY, user="ada", reason="Legal <hold>"))
 

@@ -13,6 +13,7 @@ from click.testing import CliRunner
 from redis.exceptions import NoPermissionError
 
 from leaseforge import Client, Schedule, StepNotFound
+from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model import keys
 from leaseforge.model.errors import ErrorGroupNotFound, JobNotFound, StoreError
 from leaseforge.model.validation import new_job
@@ -30,6 +31,7 @@ from tests.security.conftest import Serve
 from tests.support import Process, eventually_sync
 from tests.support.core_flow import core_flow
 from tests.support.leaseforge_processes import LEASEFORGE, PASSWORD, SECRET
+from tests.support.live_queue import LiveQueue
 
 SERVER, WORKER, PRODUCER = "leaseforge-server", "leaseforge-worker", "leaseforge-producer"
 GATEWAY, READER = "leaseforge-gateway", "leaseforge-reader"
@@ -159,6 +161,9 @@ def test_server_worker_and_producer_do_all_their_work_as_their_own_users(
 
 
 def test_a_producer_may_call_every_client_method_except_bulk(urls: Mapping[str, str], admin: Any) -> None:
+    with LiveQueue(urls[WORKER], "events") as queue:
+        retrying_id = queue.add()
+        queue.settle(queue.claim_one(), Outcome.FAIL, delay_ms=60_000)
     with Client(urls[PRODUCER]) as client:
         job_id = client.enqueue("work", queue="mail").id
         calls: dict[str, Callable[[], Any]] = {
@@ -211,6 +216,7 @@ def test_a_producer_may_call_every_client_method_except_bulk(urls: Mapping[str, 
         with pytest.raises(ErrorGroupNotFound):
             client.mark_error_known("mail", "missing")
         assert client.restore(job_id)
+        assert client.edit(retrying_id, {"mended": True})
         with pytest.raises(StepNotFound):
             client.decide(job_id, "check", approved=True)
         assert refusals(admin) == []
@@ -219,7 +225,7 @@ def test_a_producer_may_call_every_client_method_except_bulk(urls: Mapping[str, 
 
     methods = {name for name in dir(Client) if not name.startswith("_")} - {"run", "close"}
     bulk = {name for name in methods if "bulk" in name}
-    assert methods - bulk == calls.keys() | {"retry", "result", "mark_error_known", "restore", "decide"}
+    assert methods - bulk == calls.keys() | {"retry", "result", "mark_error_known", "restore", "edit", "decide"}
 
 
 def test_a_reader_sees_jobs_and_has_no_command_that_writes(urls: Mapping[str, str], admin: Any) -> None:

@@ -59,7 +59,7 @@ def take_demo_tour(console: Console) -> None:
     page.get_by_role("link", name="ask a manager").click()
     page.get_by_role("link", name="order 4").click()
     page.get_by_role("link", name="Approve…").wait_for()
-    save(page, "steps", height=880)
+    save(page, "steps", height=924)
 
 
 def take_tour(console: Console, failed_job: str) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import pytest
 
 from leaseforge.core.queries.queues import QueueInfo, get_queue
-from leaseforge.core.transitions.job_actions import retry_job
+from leaseforge.core.transitions.job_actions import cancel_job, requeue_job, retry_job
 from leaseforge.core.transitions.queue_actions import purge_call, purge_queue, resume_call
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.model.claim import Claim
@@ -181,3 +181,25 @@ def test_line_that_runs_during_a_purge_has_no_gap(live_queue: LiveQueue, is_held
     assert ran == ids[: len(ran)]
     assert live_queue.count("purged") == 450 - len(ran)
     assert live_queue.state(newer) != "deleted"
+
+
+@pytest.mark.parametrize("is_counted", [True, False])
+def test_new_turn_of_an_ordered_job_does_not_change_whether_it_is_purged(
+    live_queue: LiveQueue, is_counted: bool
+) -> None:
+    _, second = live_queue.add_many(2, key="acme", ordered=True)
+    if not is_counted:
+        live_queue.run(cancel_job(second, action_id="cancel"))
+    [first] = live_queue.claim(2)
+    live_queue.add_many(5)
+    info = shown(live_queue)
+    if not is_counted:
+        live_queue.run(requeue_job(second, action_id="requeue"))
+        live_queue.claim(3)
+    assert live_queue.job(second).waits_for == "key"
+
+    live_queue.settle(first, Outcome.COMPLETE)
+    live_queue.sweep()
+    purge(live_queue, info)
+
+    assert live_queue.raw.hget(live_queue.key(f"job:{second}"), "state") == (b"deleted" if is_counted else b"ready")

@@ -86,12 +86,13 @@ CONNECTION_LIMIT_ADVICE = "raise maxclients, choose a plan with more connections
 _PERMISSION_ADVICE = (
     "The Redis user lacks a permission: connect as a user that may do this, or apply the output of `leaseforge acl`"
 )
+# The first cause that the error contains wins.
 _CERTIFICATE_ADVICE = {
+    "key_values_mismatch": "The key in keyfile does not belong to the certificate in certfile",
     "mismatch": "Its certificate is for another host. Use the host name in the certificate. If a cluster or "
     "Sentinel announces IP addresses, as Azure does, add check_hostname=false to the URL",
     "certificate expired": "The client certificate has expired. Renew the files in certfile and keyfile",
     "unknown ca": "It does not trust the authority of the client certificate. Check certfile, and its tls-ca-cert-file",
-    "key_values_mismatch": "The key in keyfile does not belong to the certificate in certfile",
     "has expired": "Its certificate has expired. Renew it, and check the clock of this machine",
     **dict.fromkeys(
         ("key identifier", "key usage", "not marked critical"),

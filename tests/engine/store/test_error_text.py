@@ -57,6 +57,12 @@ async def test_both_stores_have_the_same_text_for_a_closed_port(kind, scheme, ex
     assert str(caught.value) == f"Redis is not available: {expected.format(port=port)}"
 
 
+def test_key_of_another_certificate_is_not_called_a_wrong_host():
+    text = "Error 11 connecting to redis:6379. [X509: KEY_VALUES_MISMATCH] key values mismatch (_ssl.c:3926)."
+
+    assert "keyfile does not belong" in str(to_store_error(faults.ConnectionError(text)))
+
+
 def test_grouping_queues_raises_our_error_without_a_cluster():
     def plan():
         yield GroupByServer(["default"])

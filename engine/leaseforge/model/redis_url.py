@@ -10,6 +10,7 @@ from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlsplit
 
 from leaseforge.model import typed_text
 from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.redaction import MASK
 
 _KINDS = {"redis": "single", "valkey": "single", "sentinel": "sentinel", "cluster": "cluster"}
 _TLS_KINDS = {f"{scheme}s": kind for scheme, kind in _KINDS.items()}
@@ -91,7 +92,13 @@ class RedisUrl:
     def __str__(self) -> str:
         """The address without credentials, for logs."""
         where = self.path or ",".join(f"{host}:{port}" for host, port in self.hosts)
-        return f"{self.kind} {where}/{self.service or self.db}"
+        return mask_path(f"{self.kind} {where}/{self.service or self.db}")
+
+
+def mask_path(path: str) -> str:
+    """Masks a password in the path of a socket or the name of a service. It ends up there if a URL has & for its ?."""
+    start, option, _ = path.partition("password=")
+    return f"{start}{option}{MASK}" if option else path
 
 
 def _with_tls_defaults(options: Mapping[str, str | bool]) -> dict[str, Any]:
@@ -116,8 +123,6 @@ def parse_redis_url(url: str) -> RedisUrl:
     service = path.strip("/") if kind == "sentinel" else ""
     if kind == "sentinel" and not service:
         raise _bad("needs the name of the service as its path, such as sentinel://host:26379/mymaster")
-    if "password=" in path:  # errors and logs show the path
-        raise _bad("needs a ? before its options")
     db_text = query.get("db", path.strip("/") if kind != "sentinel" and not is_unix else "") or "0"
     if not db_text.isdecimal() or int(db_text) > 1_000_000:
         raise _bad("needs a number as its database")

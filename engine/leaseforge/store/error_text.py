@@ -7,7 +7,7 @@ import redis.asyncio.sentinel
 import redis.sentinel
 
 from leaseforge.model.redaction import MASK, mask_error
-from leaseforge.model.redis_url import RedisUrl
+from leaseforge.model.redis_url import RedisUrl, mask_path
 
 _ARGUMENTS = re.compile(r",? with args beginning with:.*", re.DOTALL)
 """Redis quotes the arguments of a command that it does not know. Those of HELLO and AUTH include the password."""
@@ -29,6 +29,8 @@ def hide_passwords(error: Exception, address: RedisUrl) -> None:
 
     def mask(text: str) -> str:
         text = _ARGUMENTS.sub("", text)
+        if address.path:
+            text = text.replace(address.path, mask_path(address.path))
         for password in sorted(passwords, key=len, reverse=True):
             if len(password) >= _MIN_MASKED_LENGTH:
                 text = text.replace(password, MASK)

@@ -10,6 +10,7 @@ from typing import Any
 import redis.asyncio.sentinel
 import redis.sentinel
 
+from leaseforge.model.redis_url import mask_path
 from leaseforge.store.error_text import describe_reason
 from leaseforge.store.retry import CLIENT_ERRORS
 
@@ -78,4 +79,4 @@ class _Search:
         for address, reason in sorted(self.reasons.items()):
             addresses.setdefault(reason, []).append(address)
         groups = "; ".join(f"{', '.join(group)}: {reason}" for reason, group in addresses.items())
-        return f"no Sentinel names a primary for {self._service!r} ({groups})"
+        return f"no Sentinel names a primary for {mask_path(self._service)!r} ({groups})"

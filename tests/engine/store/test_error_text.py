@@ -1,5 +1,8 @@
 """One cause has one text, and no text has a password. tests/cluster/redis_py provokes real errors."""
 
+import tempfile
+import traceback
+
 import pytest
 import redis.exceptions as faults
 
@@ -69,6 +72,19 @@ def test_grouping_queues_raises_our_error_without_a_cluster():
 
     with connect_sync(f"cluster://127.0.0.1:{free_port()}") as store, pytest.raises(StoreUnavailable):
         store.run(plan())
+
+
+@pytest.mark.parametrize("url", ["unix://{folder}/r&password=canary", "sentinel://{host}/r&sentinel_password=canary"])
+async def test_password_in_the_path_is_accepted_but_not_shown(kind, url):
+    with tempfile.TemporaryDirectory() as folder:  # the path of a socket must be short
+        url = url.format(folder=folder, host=f"127.0.0.1:{free_port()}")
+        store = open_store(kind, url, retry_s=0.0)
+
+        with pytest.raises(StoreUnavailable, match=r"password=\[masked\]") as caught:
+            await store.run(list_queue_names())
+
+    await store.aclose()
+    assert "canary" not in f"{parse_redis_url(url)} {traceback.format_exception(caught.value)}"
 
 
 def test_passwords_are_hidden_in_any_text_of_redis_py_but_not_in_the_callers_exception():

@@ -171,7 +171,8 @@ def set_limits(name: str, reason: str | None, as_json: bool, **options: float | 
         )
     with api_client() as client:
         debt = None
-        if changes.get("rate_per_second", "burst" in changes):
+        removes_rate = options["rate_per_second"] == "off"
+        if changes.keys() & {"rate_per_second", "burst"} and not removes_rate:  # either forgives a debt
             with contextlib.suppress(Refused):  # the queue is new, or the caller may not read it
                 debt = client.get(f"queues/{segment(name)}").get("debt")
         queue = client.send("PATCH", f"queues/{segment(name)}", body={**changes, "reason": reason}).json()

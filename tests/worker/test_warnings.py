@@ -81,11 +81,6 @@ def catches_retry_in_a_step():
     Steps().run("call", suppresses_retry)
 
 
-def catches_its_own_permanent_failure():
-    with contextlib.suppress(Exception):
-        raise PermanentFailure("no such order")
-
-
 def forgets_raise():
     Continue(payload={})
 
@@ -97,10 +92,6 @@ class RateLimited(Retry):
 
 def forgets_raise_of_a_subclass():
     RateLimited()
-
-
-def forgets_raise_of_a_permanent_failure():
-    PermanentFailure("no such order")
 
 
 def waits_for_milliseconds():
@@ -115,10 +106,8 @@ def waits_for_milliseconds():
         (suppresses_retry, "completed", "Put `except Retry: raise` before"),
         (catches_retry_and_continues, "scheduled", "Put `except Retry: raise` before"),
         (catches_retry_in_a_step, "completed", "Put `except Retry: raise` before"),
-        (catches_its_own_permanent_failure, "completed", "Put `except PermanentFailure: raise` before"),
         (forgets_raise, "completed", "Write `raise Continue(...)`"),
         (forgets_raise_of_a_subclass, "completed", "Write `raise Retry(...)`"),
-        (forgets_raise_of_a_permanent_failure, "completed", "Write `raise PermanentFailure(...)`"),
         (waits_for_milliseconds, "retrying", "waits at most 30 days"),
     ],
 )
@@ -251,6 +240,19 @@ def test_eager_mode_logs_the_warning_once():
         EagerClient().enqueue_many([swallows.job(), swallows.job()])
 
     assert [(line["event"], line["type"]) for line in logs] == [("task_warning", "catches_continue")]
+
+
+def test_subclass_of_permanent_failure_may_call_the_constructor_of_each_base():
+    class ApiError(Exception):
+        def __init__(self, status, body):
+            self.status, self.body = status, body
+
+    class Gone(PermanentFailure, ApiError):
+        def __init__(self):
+            PermanentFailure.__init__(self, "no such order")
+            ApiError.__init__(self, 410, "")
+
+    assert run_task(task(name="fetch")(lambda: fail(Gone())).job()).reason == "permanent"
 
 
 @pytest.mark.parametrize("returned", [Continue(payload={}), Retry(after=5), Continue])

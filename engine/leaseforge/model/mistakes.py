@@ -62,7 +62,7 @@ def warn_once(advice: str, *, subject: str = "") -> None:
 
 
 def note_exception(error: Exception) -> None:
-    """Lets the running attempt check later whether this `Retry`, `Continue` or `PermanentFailure` took effect."""
+    """Lets the running attempt check later whether this `Retry` or `Continue` took effect."""
     if (checks := find_checks()) is not None:
         checks.note_exception(error)
 

@@ -12,7 +12,6 @@ from types import FrameType
 from leaseforge.model.hints import next_operations
 from leaseforge.model.mistakes import Mistake, is_first
 from leaseforge.model.retry_policy import Continue, Retry
-from leaseforge.tasks.errors import PermanentFailure
 from leaseforge.tasks.rollbacks import Rollbacks
 
 _MAX_EXCEPTIONS = 4
@@ -57,7 +56,7 @@ class AttemptChecks:
         for error, is_discarded in exceptions:
             if has_continued and isinstance(error, Continue):
                 continue
-            name = next(cls.__name__ for cls in (Continue, Retry, PermanentFailure) if isinstance(error, cls))
+            name = "Continue" if isinstance(error, Continue) else "Retry"
             if is_discarded:
                 self.warn(Mistake(f"{name} had no effect, because it was not raised. Write `raise {name}(...)`"))
             elif _is_caught_by_accident(error):
@@ -79,8 +78,6 @@ def _is_caught_by_accident(error: Exception) -> bool:
     """True if the function that has caught the exception does not ask for its class, as `except Retry` would."""
     if (traceback := error.__traceback__) is None:
         return False
-    if not isinstance(error, Retry) and traceback.tb_next is not None:
-        return False  # a task may tolerate the failure of a function that it calls
     frame = traceback.tb_frame
     is_ours = str(frame.f_globals.get("__name__")).partition(".")[0] in ("leaseforge", "leaseforge_worker")
     return not is_ours and not _tests_for_class(frame, error)
@@ -88,7 +85,7 @@ def _is_caught_by_accident(error: Exception) -> bool:
 
 def _tests_for_class(frame: FrameType, error: Exception) -> bool:
     """True if the code uses a class of the exception other than to call or raise it."""
-    classes = [cls for cls in type(error).__mro__ if issubclass(cls, Retry | PermanentFailure)]
+    classes = [cls for cls in type(error).__mro__ if issubclass(cls, Retry)]
     names = {cls.__name__ for cls in classes}
     for name in frame.f_code.co_names:  # an alias, or a tuple of classes
         value = frame.f_globals.get(name)

@@ -1,7 +1,6 @@
 """The exceptions of tasks."""
 
 from leaseforge.model.errors import LeaseforgeError
-from leaseforge.model.mistakes import note_exception
 from leaseforge.model.retry_policy import Continue, Retry
 
 
@@ -15,10 +14,6 @@ class BadPayload(LeaseforgeError):
 
 class PermanentFailure(Exception):
     """Raise this in a task to fail the job without further retries."""
-
-    def __init__(self, *args: object, **kwargs: object) -> None:
-        super().__init__(*args, **kwargs)
-        note_exception(self)
 
 
 def deciding_errors(error: BaseException) -> list[BaseException]:

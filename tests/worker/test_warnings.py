@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import inspect
 import time
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
@@ -274,6 +275,12 @@ def test_returned_exception_names_raise(returned):
 def test_wrong_argument_of_an_exception_names_the_fix(mistake, advice):
     with pytest.raises(TypeError, match=advice):
         mistake()
+
+
+@pytest.mark.parametrize("cls", [Retry, Continue])
+def test_signature_of_an_exception_has_only_its_keywords(cls):
+    """With `**keywords: Never`, Pyright refuses `Retry(**options)` for a TypedDict."""
+    assert all(each.kind is not each.VAR_KEYWORD for each in inspect.signature(cls).parameters.values())
 
 
 # A return after a stop request

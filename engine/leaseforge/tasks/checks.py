@@ -67,8 +67,9 @@ class AttemptChecks:
 def _is_discarded(error: Exception) -> bool:
     """True if the new exception is a statement by itself. One that is stored may be meant for some cases only."""
     for frame, _ in walk_stack(sys._getframe(1)):
-        name = frame.f_code.co_name
-        if name != "note_exception" and (name != "__init__" or frame.f_locals.get("self") is not error):
+        is_constructor = frame.f_code.co_name == "__init__" and frame.f_locals.get("self") is error
+        is_ours = str(frame.f_globals.get("__name__")).startswith((__name__, "leaseforge.model."))
+        if not is_constructor and not is_ours:
             current, following = next_operations(frame)
             return current.startswith("CALL") and following == "POP_TOP"
     return False

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TypedDict
 
 import pytest
+from django.utils.functional import SimpleLazyObject
 from structlog.testing import capture_logs
 
 import leaseforge
@@ -261,6 +262,12 @@ def test_returned_exception_names_raise(returned):
     result = run_task(task(name="returns")(lambda: returned).job())
 
     assert (result.reason, "write `raise " in result.error.message) == ("bad_result", True)
+
+
+def test_lazy_result_that_raises_is_a_bad_result():
+    result = run_task(task(name="returns", timeout=30)(lambda: SimpleLazyObject(lambda: fail(LookupError()))).job())
+
+    assert (result.reason, "LookupError" in result.error.message) == ("bad_result", True)
 
 
 @pytest.mark.parametrize(

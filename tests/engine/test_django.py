@@ -362,3 +362,7 @@ def test_constant_key_that_names_an_argument_warns(tasks, caplog, monkeypatch):
     Adapter(tasks.export).task.create_job(Payload(["acme"]), {})
 
     assert "write unique=lambda shop: shop" in caplog.text
+
+
+def test_constant_key_does_not_depend_on_the_signature_below_a_decorator(tasks):
+    assert run_task(task_job(tasks.report)).result == 1

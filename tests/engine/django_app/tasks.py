@@ -144,3 +144,14 @@ def add_in_children(pairs: list[list[int]]) -> list[int]:
 @task()
 def export(shop: str) -> None:
     pass
+
+
+def passing_by_keyword(function: Any) -> Any:
+    return wraps(function)(lambda context: function(context=context))
+
+
+@task_options(key="reports")
+@task(takes_context=True)
+@passing_by_keyword
+def report(*, context: TaskContext) -> int:
+    return context.attempt

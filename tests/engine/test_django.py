@@ -366,3 +366,7 @@ def test_constant_key_that_names_an_argument_warns(tasks, caplog, monkeypatch):
 
 def test_constant_key_does_not_depend_on_the_signature_below_a_decorator(tasks):
     assert run_task(task_job(tasks.report)).result == 1
+
+
+def test_keyword_named_countdown_gets_no_advice_for_another_kind_of_task(tasks, caplog):
+    assert (task_job(tasks.launch, "vega", countdown=10).key, caplog.messages) == ("vega", [])

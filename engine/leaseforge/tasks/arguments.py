@@ -72,10 +72,13 @@ class ArgumentsCodec(Codec):
             if name in arguments:
                 raise self._bad_call(f"`{name}` is given twice")
             arguments[name] = value
-        if self._var_kwargs and "countdown" in kwargs and "countdown" not in self._named:
+        return arguments
+
+    def warn_of_countdown(self) -> None:
+        """For a call with Celery's option `countdown`. Warns once if `**kwargs` takes it."""
+        if self._var_kwargs and "countdown" not in self._named:
             problem = f"task '{self._name}' gets `countdown` in **{self._var_kwargs.name}, so its job is not delayed"
             warn_once(f"{problem}. For a delay, write using(delay=...). For an argument, add a parameter")
-        return arguments
 
     def _without_supplied(self, count: int, kwargs: Arguments) -> list[str]:
         """Returns the parameters for `count` positional values, without those that a decorator seems to supply."""

@@ -155,3 +155,9 @@ def passing_by_keyword(function: Any) -> Any:
 @passing_by_keyword
 def report(*, context: TaskContext) -> int:
     return context.attempt
+
+
+@task_options(key=lambda rocket: rocket)
+@task()
+def launch(rocket: str, **settings: int) -> None:
+    pass

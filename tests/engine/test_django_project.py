@@ -115,7 +115,7 @@ def test_projects_tests_see_their_rows_and_enqueue_on_commit(manage):
     tests = manage("test", "shop.checks", "shop.step_checks", "shop.continue_checks")
 
     assert tests.wait(within_s=60) == 0, tests.output()
-    assert "Ran 28 tests" in tests.output()
+    assert "Ran 29 tests" in tests.output()
 
 
 def test_the_same_tests_pass_on_postgres(manage, database):

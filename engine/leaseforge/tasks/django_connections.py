@@ -133,19 +133,19 @@ class StepTransactions:
 
     def note_step(self, name: str) -> None:
         """Notes a step. A replayed one counts too, or a retry would complete without its rows."""
-        for transaction, connection in _own_transactions().items():
+        for transaction, connection in own_transactions().items():
             if transaction not in self._steps:
                 self._steps[transaction] = name
                 # A function with `@atomic` uses one object for all calls. Inside a test, their savepoints differ.
-                if not _test_depths.get(connection):
+                if not is_in_test_transaction(connection):
                     connection.on_commit(partial(self._steps.pop, transaction, None))
 
     def find_uncommitted_step(self) -> str | None:
         """Returns the first step of a transaction that is still open."""
-        return next((self._steps[each] for each in _own_transactions() if each in self._steps), None)
+        return next((self._steps[each] for each in own_transactions() if each in self._steps), None)
 
 
-def _own_transactions() -> dict[Hashable, Any]:
+def own_transactions() -> dict[Hashable, Any]:
     """Returns the outermost `atomic` block that the task has open on each connection, with that connection."""
     transactions: dict[Hashable, Any] = {}
     for connection in _used_connections():
@@ -154,6 +154,11 @@ def _own_transactions() -> dict[Hashable, Any]:
             savepoint = connection.savepoint_ids[depth - 1] if depth else None
             transactions[connection.atomic_blocks[depth], savepoint] = connection
     return transactions
+
+
+def is_in_test_transaction(connection: Any) -> bool:
+    """Returns whether the caller of `run_task` or of an eager job has a transaction open. The task cannot commit."""
+    return bool(_test_depths.get(connection))
 
 
 def _list_connections() -> Sequence[Any]:

@@ -6,7 +6,7 @@ from functools import cache
 from typing import Any
 
 from leaseforge.tasks.current import current_run
-from leaseforge.tasks.django_connections import _own_transactions
+from leaseforge.tasks.django_connections import is_in_test_transaction, own_transactions
 
 _IDLE, _IN_TRANSACTION = 0, 2
 """Values of libpq's transaction status."""
@@ -17,7 +17,7 @@ class Rollbacks:
 
     def __init__(self) -> None:
         self._has_sqlalchemy_loss = False
-        self._open = [_DjangoTransaction(each) for each in _own_transactions().values() if _has_django_work(each)]
+        self._open = [_DjangoTransaction(each) for each in own_transactions().values() if _has_django_work(each)]
         if "sqlalchemy.engine" in sys.modules:
             _listen("sqlalchemy.engine", "Engine", "rollback", _check_connection)
         if "sqlalchemy.orm" in sys.modules:
@@ -34,21 +34,22 @@ class Rollbacks:
 
 
 class _DjangoTransaction:
-    """Django has no signal for a rollback, but it drops the functions of `on_commit`."""
+    """Django has no signal for a rollback, but it replaces its list of functions for `on_commit`."""
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
+        self._callbacks = connection.run_on_commit
         self._is_committed = False
-        connection.on_commit(self._mark_committed)
+        if not is_in_test_transaction(connection):  # the test may count the functions, and they never run
+            connection.on_commit(self._mark_committed)
 
     def _mark_committed(self) -> None:
         self._is_committed = True
 
     @property
     def is_rolled_back(self) -> bool:
-        """Inside the transaction of a test, the function still waits after the task's own has succeeded."""
-        waiting = (entry[1] for entry in self._connection.run_on_commit)
-        return not self._is_committed and self._mark_committed not in waiting
+        """A commit replaces the list too. A savepoint that succeeds keeps it."""
+        return not self._is_committed and self._connection.run_on_commit is not self._callbacks
 
 
 def _has_django_work(connection: Any) -> bool:

@@ -51,7 +51,11 @@ class Cases:
 
 
 class InsideATransaction(Cases, TestCase):
-    pass
+    def test_continue_adds_no_callback_to_those_that_a_test_captures(self):
+        with self.captureOnCommitCallbacks() as callbacks:
+            assert warnings_of(raise_after_the_commit) == []
+
+        assert callbacks == []
 
 
 class OutsideATransaction(Cases, TransactionTestCase):

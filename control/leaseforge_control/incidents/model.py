@@ -135,7 +135,7 @@ class Incident:
             return ""
         if self.can_run_now:
             return "run_now"
-        return "retry" if self.retry_query else ""
+        return "retry" if self.can_retry else ""
 
     @property
     def job_type(self) -> str:
@@ -143,12 +143,14 @@ class Incident:
         return self.subject if self.queue and not self.kind.startswith(("schedule_", "batch_", "options_")) else ""
 
     @property
-    def retry_query(self) -> str:
-        """Selects the incident's dead jobs. Empty if it has none, or too many errors for one query.
+    def can_retry(self) -> bool:
+        """True if it has dead jobs, and one query can select exactly these. The group `other` has other types too."""
+        return 0 < len(self.groups) <= MAX_RETRY_GROUPS and "other" not in self.groups
 
-        Also empty with the group `other`, because that has jobs of other types too.
-        """
-        if not 0 < len(self.groups) <= MAX_RETRY_GROUPS or "other" in self.groups:
+    @property
+    def retry_query(self) -> str:
+        """Selects the incident's dead jobs. Empty unless `can_retry`."""
+        if not self.can_retry:
             return ""
         return str(JobQuery().narrow(queue=self.queue, state=JobState.DEAD, group=self.groups))
 

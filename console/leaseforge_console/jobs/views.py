@@ -74,8 +74,10 @@ class JobList:
     @property
     def is_error_gone(self) -> bool:
         """True if this is the list of an error from Dead letters, and no job has the error any more."""
-        is_of_error = self.query.values("group") and not self.query.without("group", "queue", "state").terms
-        return bool(is_of_error) and not (self.found.items or self.found.next or self.cursor or self.arguments)
+        if not self.query.values("group") or JobState.DEAD not in self.query.states:
+            return False
+        is_filtered = self.query.without("group", "queue", "state").terms or self.arguments
+        return not (is_filtered or self.found.items or self.found.next or self.cursor)
 
     def path(self, query: JobQuery, cursor: str = "") -> str:
         """The path of another list with the same search in arguments."""

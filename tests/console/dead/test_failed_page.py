@@ -36,6 +36,7 @@ async def test_largest_error_is_first_until_it_is_marked_as_known(operator: Visi
 async def test_retry_of_the_last_job_of_an_error_leads_back_to_all_errors(operator: Visitor, store: Store) -> None:
     first, last = await fail(store, "KeyError"), await fail(store, "KeyError")
     link = html.unescape(re.findall(r'class="row"\s+href="([^"]+)"', (await operator.get(FAILED)).text)[0])
+    assert "No dead job has this error" not in await operator.text(f"{link}+-state:dead")
     assert live_regions((await operator.get(link)).text)["states"] == "Dead 2"
 
     async def retry(job_id: str) -> Response:

@@ -108,7 +108,7 @@ async def list_delayed(
     tab = tab if tab in TABS else ""
 
     def build(snapshot: Snapshot, data: _Data) -> DelayedPage:
-        return DelayedPage(search, seconds, tab, *data, _count_held(snapshot, data[0].query))
+        return DelayedPage(search, seconds, tab, *data, _count_held(snapshot, query), query)
 
     try:
         if add:

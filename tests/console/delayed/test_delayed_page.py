@@ -79,6 +79,11 @@ async def test_tabs_divide_the_jobs_and_only_their_own_tab_lists_held_ones(viewe
         "All delayed 1 Scheduled Retrying 0 Held",
         [[scheduled], [scheduled], [], [held.id]],
     )
+    assert await tabs("?q=state:retrying") == (
+        "All delayed 1 Scheduled Retrying Held",
+        [[retrying.id], [], [retrying.id], []],
+    )
+    assert "in the next hour, filtered only by queue" in await viewer.text(f"{DELAYED}?q=state:retrying")
     assert await listed(viewer, f"{DELAYED}?q=state:held") == [held.id]
     assert "other pages count them as waiting" in await viewer.text(f"{DELAYED}?tab=held")
 

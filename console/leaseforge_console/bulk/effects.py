@@ -6,6 +6,7 @@ from leaseforge_console.filters import plural
 _REMOVED = "Other jobs of their keys run without them."
 _RETURNED = "They return in order. Newer jobs of their keys can run first, unless you pause the key."
 _NO_PASSING = "They still wait for the earlier jobs of their keys."
+_MOVED_DEAD = "They can run out of order. Later jobs of their keys may have run already."
 _ON_LINES = {
     BulkAction.CANCEL: _REMOVED,
     BulkAction.DELETE: _REMOVED,
@@ -28,7 +29,8 @@ def describe_effects(operation: BulkOperation) -> list[tuple[str, str]]:
     """Returns the title and the text of each warning that applies to the counted jobs."""
     action, counts, effects = operation.order.action, operation.counts, []
     if counts.ordered and action in _ON_LINES:
-        effects.append((f"{plural(counts.ordered, 'job is', 'jobs are')} ordered.", _ON_LINES[action]))
+        text = _MOVED_DEAD if operation.order.is_move_of_dead_jobs else _ON_LINES[action]
+        effects.append((f"{plural(counts.ordered, 'job is', 'jobs are')} ordered.", text))
     if counts.awaited and action in _ON_WAITS:
         title = f"{plural(counts.awaited, 'job belongs', 'jobs belong')} to a batch or a workflow."
         effects.append((title, _ON_WAITS[action]))

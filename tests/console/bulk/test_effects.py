@@ -67,6 +67,16 @@ async def test_dialog_says_what_happens_to_lines_and_batches(operator, store, fi
     assert expected in await operator.text(f"{path}/run")
 
 
+async def test_move_of_dead_ordered_jobs_advises_no_pause(operator, store):
+    await store.run(configure_queue("other", {"max_running": 1}))
+    for _ in await add(store, 2, key="acme", ordered=True):
+        await settle(store, await claim_next(store, "default"), Outcome.FAIL, error_kind="OSError", max_attempts=1)
+
+    dialog = await operator.text(f"{await prepare(operator, action='move', q='state:dead', to_queue='other')}/run")
+
+    assert ("They can run out of order." in dialog, "Pause the queue" in dialog) == (True, False)
+
+
 async def test_trial_of_ordered_jobs_promises_no_jobs_of_each_error(operator, store):
     await add(store, 12, key="acme", ordered=True)
     for number in range(12):

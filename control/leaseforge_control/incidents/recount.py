@@ -30,7 +30,7 @@ def recount_failing_types(signals: Signals, snapshot: Snapshot) -> Plan[Signals]
     for queue, attempts_by_type, fields in zip(types, attempts, counters, strict=True):
         if fields is None:
             continue
-        retrying, dead = _count_by_type(fields, JobState.RETRYING), _count_by_type(fields, JobState.DEAD)
+        retrying, dead = count_by_type(fields, JobState.RETRYING), count_by_type(fields, JobState.DEAD)
         if len(retrying) == 1:  # the page shows the snapshot's total, which was read a moment earlier
             retrying = dict.fromkeys(retrying, snapshot.total(JobState.RETRYING, queue))
         for name, each in zip(types[queue], attempts_by_type, strict=False):
@@ -42,7 +42,8 @@ def recount_failing_types(signals: Signals, snapshot: Snapshot) -> Plan[Signals]
     return (yield from _reread_error_groups(signals, changed)) if changed else signals
 
 
-def _count_by_type(fields: Sequence[bytes], state: JobState) -> dict[str, int]:
+def count_by_type(fields: Sequence[bytes], state: JobState) -> dict[str, int]:
+    """Returns the number of jobs in one state by type. `fields` is the reply to `counters_call`."""
     return {
         field.removeprefix(f"{state}:"): int_or_zero(count)
         for field, count in read_fields(fields).items()

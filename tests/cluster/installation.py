@@ -62,8 +62,8 @@ class Installation:
             finally:
                 self._is_stopping.set()
                 self._ledger.gate.touch()
-            for user in users:
-                user.result()
+                for user in users:
+                    user.result()  # its error explains why a part has stalled
             self._count(long_jobs)
 
     def wait_for_work(self) -> None:
@@ -71,7 +71,8 @@ class Installation:
         goals = {part: len(times) + 5 for part, times in self._times.items()}
 
         def have_all_worked() -> bool:
-            assert not [part for part, times in self._times.items() if len(times) < goals[part]]
+            stalled = [part for part, times in self._times.items() if len(times) < goals[part]]
+            assert not stalled, f"stalled: {stalled}"
             return True
 
         eventually_sync(have_all_worked, within_s=60)

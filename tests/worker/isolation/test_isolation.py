@@ -20,7 +20,7 @@ from leaseforge.tasks.decorator import task
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
-from leaseforge_worker.isolation import pool, process
+from leaseforge_worker.isolation import pool, process, protocol
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from tests.support.waiting import eventually
 from tests.worker import isolated_tasks as tasks
@@ -359,6 +359,23 @@ async def test_output_from_before_a_crash_is_kept(running: Run) -> None:
     said = job.progress.next_update() if job.progress else None
     assert said is not None
     assert said.lines == ("about to die",)
+
+
+async def test_output_is_kept_if_the_worker_writes_to_the_dead_process_first(running, monkeypatch):
+    send = process.TaskProcess.send
+
+    def renew_after_the_crash(child, message):
+        send(child, message)
+        if isinstance(message, protocol.Run):
+            child._reaper.join(30)  # the event loop reads nothing meanwhile
+            send(child, protocol.Renewed(message.lease_until))
+
+    monkeypatch.setattr(process.TaskProcess, "send", renew_after_the_crash)
+    runner = running(tasks.speaks_and_dies)
+    job = runner.start("speaks_and_dies")
+
+    assert (await runner.end(job)).error_kind == "exit_status_7"
+    assert job.progress.next_update().lines == ("about to die",)
 
 
 async def test_a_context_of_an_ended_attempt_takes_nothing_more(shared: Runner) -> None:

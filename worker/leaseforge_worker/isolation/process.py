@@ -43,6 +43,7 @@ main(*arguments)
 """
 _LAST_MESSAGES_S = 0.5
 """Time to read the last messages of a child process that has ended."""
+_READ_BYTES = 256 * 1024
 DUMP_SIGNAL: Final = signal.SIGWINCH
 """Makes a child process write its stacks without the GIL. The process has no terminal that would send it."""
 _DUMP_S = 0.2
@@ -168,7 +169,11 @@ class TaskProcess(asyncio.Protocol):
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """The connection is closed."""
+        """The connection is closed. A write to a process that has died closes it before its last messages are read."""
+        if exc is not None:
+            with contextlib.suppress(OSError):
+                while data := self._ours.recv(_READ_BYTES):
+                    self.data_received(data)
         self._connection_ended()
 
     async def _connect(self) -> None:

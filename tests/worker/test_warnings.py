@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import TypedDict
 
 import pytest
-from django.utils.functional import SimpleLazyObject
 from structlog.testing import capture_logs
 
 import leaseforge
@@ -265,7 +264,12 @@ def test_returned_exception_names_raise(returned):
 
 
 def test_lazy_result_that_raises_is_a_bad_result():
-    result = run_task(task(name="returns", timeout=30)(lambda: SimpleLazyObject(lambda: fail(LookupError()))).job())
+    class Lazy:
+        """Like Django's SimpleLazyObject, it loads its value when asked for its class."""
+
+        __class__ = property(lambda self: fail(LookupError()))
+
+    result = run_task(task(name="returns", timeout=30)(lambda: Lazy()).job())
 
     assert (result.reason, "LookupError" in result.error.message) == ("bad_result", True)
 

@@ -19,6 +19,7 @@ import msgspec
 
 from leaseforge.tasks.isolation import Isolation
 from leaseforge_worker.isolation.protocol import (
+    READ_BYTES,
     BadFrame,
     Begin,
     FrameReader,
@@ -43,7 +44,6 @@ main(*arguments)
 """
 _LAST_MESSAGES_S = 0.5
 """Time to read the last messages of a child process that has ended."""
-_READ_BYTES = 256 * 1024
 DUMP_SIGNAL: Final = signal.SIGWINCH
 """Makes a child process write its stacks without the GIL. The process has no terminal that would send it."""
 _DUMP_S = 0.2
@@ -172,7 +172,7 @@ class TaskProcess(asyncio.Protocol):
         """The connection is closed. A write to a process that has died closes it before its last messages are read."""
         if exc is not None:
             with contextlib.suppress(OSError):
-                while data := self._ours.recv(_READ_BYTES):
+                while data := self._ours.recv(READ_BYTES):
                     self.data_received(data)
         self._connection_ended()
 

@@ -203,3 +203,37 @@ def test_new_turn_of_an_ordered_job_does_not_change_whether_it_is_purged(
     purge(live_queue, info)
 
     assert live_queue.raw.hget(live_queue.key(f"job:{second}"), "state") == (b"deleted" if is_counted else b"ready")
+
+
+@pytest.mark.parametrize("line_length", [2, 4])
+@pytest.mark.parametrize("newer_keys", [0, 3, 450])
+def test_counted_jobs_are_purged_after_new_turns_among_newer_jobs(
+    live_queue: LiveQueue, line_length: int, newer_keys: int
+) -> None:
+    lines = [live_queue.add_many(line_length, key=f"key-{n}", ordered=True) for n in range(20)]
+    running = live_queue.claim(80)
+    live_queue.add()
+    info = shown(live_queue)
+    live_queue.claim_one()
+    newer = [live_queue.add(key=f"newer-{n}") for n in range(newer_keys)] + live_queue.add_many(2)
+    for job in running:
+        live_queue.settle(job, Outcome.COMPLETE)
+    live_queue.sweep()
+    assert {live_queue.state(line[1]) for line in lines} == {"ready"}
+
+    assert purge(live_queue, info) == 20 * (line_length - 1)
+    assert {live_queue.state(job_id) for job_id in newer} == {"ready"}
+
+
+def test_job_that_is_requeued_after_its_new_turn_is_newer(live_queue: LiveQueue) -> None:
+    _, second = live_queue.add_many(2, key="acme", ordered=True)
+    [first] = live_queue.claim(2)
+    live_queue.add()
+    live_queue.settle(first, Outcome.COMPLETE)
+    live_queue.sweep()
+    live_queue.run(cancel_job(second, action_id="cancel"))
+    info = shown(live_queue)
+    live_queue.run(requeue_job(second, action_id="requeue"))
+
+    assert purge(live_queue, info) == 1
+    assert live_queue.state(second) == "ready"

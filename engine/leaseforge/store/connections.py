@@ -71,6 +71,8 @@ def open_client(classes: ClientClasses, address: RedisUrl, *, timeout_s: float |
         for part in with_sentinels(client):
             pool = part.connection_pool
             pool.connection_class = _with_mixin(_PackedInC, _with_tls_reload(pool.connection_class))
+            if not IS_REDIS_PY_RECENT:
+                pool.connection_class = _with_mixin(_CheckedSend, pool.connection_class)
     return client
 
 
@@ -134,6 +136,16 @@ class _PackedInC:
         if isinstance(name, str) and " " in name:  # redis-py sends some commands as one string, such as CLIENT SETINFO
             return [hiredis.pack_command((*name.split(), *rest))]
         return [hiredis.pack_command(args)]
+
+
+class _CheckedSend:
+    """Mixin for asyncio connections before redis-py 8.1, whose pool can hand out a connection that it is closing."""
+
+    async def send_packed_command(self, command: Any, check_health: bool = True) -> None:
+        try:
+            await super().send_packed_command(command, check_health)  # type: ignore[misc]
+        except RuntimeError as error:  # from uvloop; asyncio raises an OSError
+            raise redis.ConnectionError("Connection closed") from error
 
 
 class _ReloadingTls:

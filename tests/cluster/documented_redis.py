@@ -93,8 +93,9 @@ class DocumentedRedis:
     def send(self, machine: int, *command: object, to_sentinel: bool = False):
         port = self.sentinel_port if to_sentinel else self.port
         retry = Retry(NoBackoff(), 2)  # Sentinel closes all connections of a server whose role it changes
-        with redis.Redis(host(machine), port, retry=retry, decode_responses=True, **ADMIN) as client:
-            return client.execute_command(*command)
+        with redis.Redis(host(machine), port, retry=Retry(NoBackoff(), 0), decode_responses=True, **ADMIN) as client:
+            # Not the client's own retry, which leaves out the login in redis-py 5.
+            return retry.call_with_retry(lambda: client.execute_command(*command), lambda error: None)
 
     def wait_for_replicas(self, primary: int) -> None:
         eventually_sync(lambda: self.send(primary, "INFO").get("min_slaves_good_slaves") == 2, within_s=90, every_s=0.2)

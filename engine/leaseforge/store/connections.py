@@ -73,6 +73,9 @@ def open_client(classes: ClientClasses, address: RedisUrl, *, timeout_s: float |
             pool.connection_class = _with_mixin(_PackedInC, _with_tls_reload(pool.connection_class))
             if not IS_REDIS_PY_RECENT:
                 pool.connection_class = _with_mixin(_CheckedSend, pool.connection_class)
+    elif address.path is not None and redis.VERSION == (7, 2, 0):
+        pool = client.connection_pool
+        pool.connection_class = _with_mixin(_WithPort, pool.connection_class)
     return client
 
 
@@ -146,6 +149,12 @@ class _CheckedSend:
             await super().send_packed_command(command, check_health)  # type: ignore[misc]
         except RuntimeError as error:  # from uvloop; asyncio raises an OSError
             raise redis.ConnectionError("Connection closed") from error
+
+
+class _WithPort:
+    """Mixin for blocking connections to a Unix socket. The metrics of redis-py 7.2.0 read their port."""
+
+    port = None
 
 
 class _ReloadingTls:

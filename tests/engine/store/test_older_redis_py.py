@@ -73,3 +73,11 @@ def test_redis_py_7_speaks_protocol_2_on_a_unix_socket(monkeypatch):
     options = connections.open_client(classes, parse_redis_url("unix:///a.sock?protocol=3"), timeout_s=1, connections=1)
 
     assert (options["unix_socket_path"], options["protocol"]) == ("/a.sock", 2)
+
+
+def test_redis_py_7_2_0_can_read_the_port_of_a_unix_socket(monkeypatch):
+    monkeypatch.setattr(redis, "VERSION", (7, 2, 0))
+    address = parse_redis_url("unix:///a.sock")
+
+    with connections.open_client(connections.BLOCKING, address, timeout_s=1, connections=1) as client:
+        assert client.connection_pool.make_connection().port is None

@@ -39,7 +39,7 @@ async def _ask(sentinel: Any) -> Any:
     """Returns the reply of SENTINEL MASTERS.
 
     On Python 3.11 a Sentinel's client loses a cancellation that arrives while it sends, such as the caller's timeout.
-    The call could then wait for a silent primary for ever. With an older redis-py it would also block the pool.
+    The call could then hang on a primary that does not answer. With an older redis-py it would also block the pool.
     """
     task = cast("asyncio.Task[Any]", asyncio.current_task())
     cancellations = task.cancelling()

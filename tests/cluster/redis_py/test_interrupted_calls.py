@@ -2,18 +2,10 @@
 
 import asyncio
 
-import pytest
 import uvloop
 
 from leaseforge.store.async_store import connect
 from leaseforge.store.server_check import layout_call
-from tests.cluster.topologies import sentinel_topology
-
-
-@pytest.fixture(scope="module")
-def topology(tmp_path_factory):
-    with sentinel_topology(tmp_path_factory.mktemp("sentinels")) as made:
-        yield made
 
 
 async def let_the_loop_turn(turns):

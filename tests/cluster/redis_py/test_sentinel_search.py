@@ -7,18 +7,12 @@ import redis
 
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.store.server_check import layout_call
-from tests.cluster.topologies import paused, sentinel_topology
+from tests.cluster.topologies import paused
 from tests.engine.store.any_store import open_store
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.parametrize("kind", ["sync", "async"])
-
-
-@pytest.fixture(scope="module")
-def topology(tmp_path_factory):
-    with sentinel_topology(tmp_path_factory.mktemp("sentinels")) as made:
-        yield made
 
 
 def addresses_of(topology):

@@ -91,7 +91,7 @@ with request, Client() as client:
     results = {"eager": eager, "untraced": list(map(client.result, untraced)), "context": named_job("any").context}
 # The end of a request starts a flush in a thread of the SDK, and the program's exit does not wait for that one.
 spans = Path("sentry-span.jsonl")
-while streaming and request.sampled and not (spans.exists() and '"request"' in spans.read_text()):
+while streaming and request.sampled and not (spans.exists() and '"name":"request"' in spans.read_text()):
     time.sleep(0.01)
 print("results:", json.dumps(results))
 """

@@ -17,7 +17,7 @@ from leaseforge_control.alerts.model import AlertRule
 from leaseforge_control.alerts.sender import AlertSender
 from leaseforge_control.alerts.store import list_rules
 from tests.cluster.topologies import running_databases
-from tests.releases.dumps import RELEASES, Release, as_cases
+from tests.releases.dumps import AGE_S, RELEASES, Release, as_cases
 from tests.support import eventually_sync
 from tests.support.audit import audit_all
 from tests.support.index_audit import audit_index
@@ -85,6 +85,8 @@ def differences(old: Any, new: Any, shift: timedelta, path: str) -> Iterator[str
     elif isinstance(old, list) and isinstance(new, list) and new and old and isinstance(old[0], dict):
         for item in old:
             yield from min((list(differences(item, other, shift, f"{path}[]")) for other in new), key=len)
+    elif path.endswith(".debt.seconds") and isinstance(new, float) and 0 < new <= old - AGE_S + 1:
+        return  # a debt shrinks while the dump ages
     elif old != new and not is_moved_time(old, new, shift):
         yield f"{path}: {old!r} became {new!r}"
 

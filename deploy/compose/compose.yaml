@@ -30,7 +30,7 @@ x-process-environment: &process-environment
 
 x-server: &server
   <<: *process
-  image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.2.0}
+  image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.3.0.dev0}
   mem_limit: ${LEASEFORGE_SERVER_MEMORY:-512m}
   # Further settings of docs/reference/configuration.md, such as LEASEFORGE_WEB_URL or LEASEFORGE_OIDC_ISSUER, one a line.
   env_file: [{path: server.env, required: false}]
@@ -89,7 +89,7 @@ services:
 
   worker:
     <<: *process
-    image: ${LEASEFORGE_WORKER_IMAGE:-leaseforge-worker:1.2.0}
+    image: ${LEASEFORGE_WORKER_IMAGE:-leaseforge-worker:1.3.0.dev0}
     # Modules with tasks, which an image of yours holds (deploy/docker/tasks.Dockerfile); the demo tasks unless named.
     command: worker ${LEASEFORGE_TASKS:---demo}
     scale: ${LEASEFORGE_WORKERS:-1}
@@ -108,7 +108,7 @@ services:
   # --- these two only build our images: a build in `server` or `worker` would overwrite an image of yours -------------
   server-image: &image
     <<: *defaults
-    image: leaseforge-server:1.2.0
+    image: leaseforge-server:1.3.0.dev0
     build: &build
       context: ../..
       dockerfile: deploy/docker/Dockerfile
@@ -121,7 +121,7 @@ services:
 
   worker-image:
     <<: *image
-    image: leaseforge-worker:1.2.0
+    image: leaseforge-worker:1.3.0.dev0
     build: {<<: *build, target: worker}
 
   # --- profile migrate: `docker compose run --rm migrate` converts the data of an earlier release ----------------------
@@ -129,7 +129,7 @@ services:
     <<: *process
     profiles: [migrate]
     restart: "no"
-    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.2.0}
+    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.3.0.dev0}
     command: [migrate, --wait, 2m]
     mem_limit: 256m
     environment:
@@ -141,7 +141,7 @@ services:
   gateway:
     <<: *process
     profiles: [grpc]
-    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.2.0}
+    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.3.0.dev0}
     command: [gateway]
     mem_limit: ${LEASEFORGE_GATEWAY_MEMORY:-512m}
     env_file: [{path: gateway.env, required: false}]

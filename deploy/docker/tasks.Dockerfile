@@ -1,6 +1,6 @@
 # A worker image with tasks of your own. In a folder with mytasks.py and a requirements.txt (which may be empty):
 #   docker build -f tasks.Dockerfile -t my-worker:1 .
-ARG WORKER_IMAGE=leaseforge-worker:1.2.0
+ARG WORKER_IMAGE=leaseforge-worker:1.3.0.dev0
 
 # Your packages join those of the worker, whose versions stay as they are: a requirement that contradicts them fails here.
 FROM ${WORKER_IMAGE} AS packages

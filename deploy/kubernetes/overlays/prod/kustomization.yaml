@@ -21,11 +21,11 @@ images:
   # With `digest: sha256:...` in place of newTag an image cannot be another one tomorrow.
   - name: leaseforge-server
     newName: registry.example.com/leaseforge-server
-    newTag: 1.2.0
+    newTag: 1.3.0.dev0
   # Yours, made FROM leaseforge-worker (docs/operations/containers.md).
   - name: leaseforge-worker
     newName: registry.example.com/mytasks-worker
-    newTag: 1.2.0
+    newTag: 1.3.0.dev0
 configMapGenerator:
   - name: leaseforge-server
     behavior: merge

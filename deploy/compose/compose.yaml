@@ -1,10 +1,11 @@
-# Leaseforge on one machine: Redis, a server, workers. `./make-secrets` once, then `docker compose up --build --detach`.
-# docs/operations/containers.md explains it, `settings.example` lists what may be changed. Profiles: grpc, migrate, tracing, monitoring, sso.
+# Leaseforge on one machine: Redis, a server and workers. See docs/operations/containers.md.
+# Run `./make-secrets` once, then `docker compose up --build --detach`. `settings.example` lists the settings.
+# Profiles: grpc, migrate, tracing, monitoring, sso.
 name: leaseforge
 
 x-defaults: &defaults
   restart: unless-stopped
-  # Nothing here needs a capability, a writable root file system, or more rights than it starts with.
+  # Containers run without capabilities, privilege escalation or a writable root file system.
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   read_only: true
@@ -14,7 +15,8 @@ x-defaults: &defaults
     driver: json-file
     options: {max-size: 10m, max-file: "5"}
 
-# What server, worker and gateway share. Longer than the worker's drain (LEASEFORGE_DRAIN_SECONDS, 30 s) by all it takes to leave.
+# Shared by the server, the worker and the gateway.
+# Keep stop_grace_period well above the worker's drain time (LEASEFORGE_DRAIN_SECONDS, 30 s).
 x-process: &process
   <<: *defaults
   init: true
@@ -32,7 +34,7 @@ x-server: &server
   <<: *process
   image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.3.0.dev0}
   mem_limit: ${LEASEFORGE_SERVER_MEMORY:-512m}
-  # Further settings of docs/reference/configuration.md, such as LEASEFORGE_WEB_URL or LEASEFORGE_OIDC_ISSUER, one a line.
+  # Put other settings in server.env, one per line, such as LEASEFORGE_WEB_URL. See docs/reference/configuration.md.
   env_file: [{path: server.env, required: false}]
   secrets: [redis_url_server, metrics_token, auth_secret, admin_password]
   healthcheck: &server-health
@@ -60,9 +62,9 @@ services:
     environment:
       KEEP_LATEST: ${KEEP_LATEST:-0}
     tmpfs: ["/run/redis:size=1m,mode=1777,noexec,nosuid,nodev"]
-    # A rewrite of the append-only file needs memory besides.
+    # Twice REDIS_MEMORY, because a rewrite of the append-only file needs extra memory.
     mem_limit: ${REDIS_MEMORY_LIMIT:-2g}
-    # It writes its append-only file out before it leaves.
+    # Gives Redis time to flush its append-only file at shutdown.
     stop_grace_period: 60s
     networks: [store]
     secrets: [redis_acl]
@@ -71,12 +73,12 @@ services:
       - ../kubernetes/base/redis/start-redis:/etc/redis/start-redis:ro
       - redis-data:/data
     healthcheck:
-      # -e: an error such as LOADING is a failure of the command.
+      # With -e, an error reply such as LOADING fails the check.
       test: [CMD, redis-cli, -e, --user, health, --pass, health, --no-auth-warning, ping]
       interval: 10s
       timeout: 5s
       retries: 6
-      # Loading the append-only file of a large installation takes its time.
+      # A large append-only file can take minutes to load.
       start_period: 10m
       start_interval: 1s
 
@@ -84,13 +86,13 @@ services:
     <<: *server
     environment:
       <<: *server-environment
-    # Plain http is for this machine's own browsers; others come through a proxy with https (docs/operations/one-machine.md).
+    # Plain HTTP, for local access only. For remote access, add an HTTPS proxy (docs/operations/one-machine.md).
     ports: ["${LEASEFORGE_BIND:-127.0.0.1}:${LEASEFORGE_PORT:-8080}:8080"]
 
   worker:
     <<: *process
     image: ${LEASEFORGE_WORKER_IMAGE:-leaseforge-worker:1.3.0.dev0}
-    # Modules with tasks, which an image of yours holds (deploy/docker/tasks.Dockerfile); the demo tasks unless named.
+    # Set LEASEFORGE_TASKS to the task modules in your image (deploy/docker/tasks.Dockerfile). Default: the demo tasks.
     command: worker ${LEASEFORGE_TASKS:---demo}
     scale: ${LEASEFORGE_WORKERS:-1}
     mem_limit: ${LEASEFORGE_WORKER_MEMORY:-1g}
@@ -105,7 +107,7 @@ services:
       <<: *server-health
       test: [CMD, leaseforge, probe, worker, --ready]
 
-  # --- these two only build our images: a build in `server` or `worker` would overwrite an image of yours -------------
+  # --- These two services only build the images. A build in `server` or `worker` would overwrite your custom image.
   server-image: &image
     <<: *defaults
     image: leaseforge-server:1.3.0.dev0
@@ -124,7 +126,7 @@ services:
     image: leaseforge-worker:1.3.0.dev0
     build: {<<: *build, target: worker}
 
-  # --- profile migrate: `docker compose run --rm migrate` converts the data of an earlier release ----------------------
+  # --- Profile migrate: `docker compose run --rm migrate` converts the data of an earlier release.
   migrate:
     <<: *process
     profiles: [migrate]
@@ -137,7 +139,7 @@ services:
     secrets: [redis_url_migrate]
     healthcheck: {disable: true}
 
-  # --- profile grpc: enqueue and watch jobs over gRPC, at 127.0.0.1:50051 ----------------------------------------------
+  # --- Profile grpc: the gRPC gateway, at 127.0.0.1:50051.
   gateway:
     <<: *process
     profiles: [grpc]
@@ -152,13 +154,13 @@ services:
       LEASEFORGE_GATEWAY_ADDR: :50051
       LEASEFORGE_METRICS_ADDR: :8083
     secrets: [redis_url_gateway, metrics_token, auth_secret]
-    # Without TLS, so for programs on this machine. docs/operations/containers.md shows how to add a certificate.
+    # No TLS, so for local clients only. docs/operations/containers.md shows how to add a certificate.
     ports: ["${LEASEFORGE_GATEWAY_BIND:-127.0.0.1}:${LEASEFORGE_GATEWAY_PORT:-50051}:50051"]
     healthcheck:
       <<: *server-health
       test: [CMD, leaseforge, probe, gateway, --ready]
 
-  # --- profile tracing: one trace a job, kept in memory, at http://127.0.0.1:16686 -------------------------------------
+  # --- Profile tracing: Jaeger, at http://127.0.0.1:16686. It keeps traces in memory.
   jaeger:
     <<: *defaults
     profiles: [tracing]
@@ -168,7 +170,7 @@ services:
     networks: [front]
     ports: ["127.0.0.1:16686:16686"]
 
-  # --- profile monitoring: Prometheus at http://127.0.0.1:9090, Grafana at http://127.0.0.1:3000 ------------------------
+  # --- Profile monitoring: Prometheus at http://127.0.0.1:9090, Grafana at http://127.0.0.1:3000.
   prometheus:
     <<: *defaults
     profiles: [monitoring]
@@ -206,7 +208,7 @@ services:
       - ../observability/grafana/dashboards:/var/lib/grafana/dashboards/leaseforge:ro
       - grafana-data:/var/lib/grafana
 
-  # --- profile sso: a second server at http://127.0.0.1:8090 whose people log in at a Keycloak of their own -------------
+  # --- Profile sso: a second server at http://127.0.0.1:8090, with single sign-on through Keycloak.
   server-sso:
     <<: *server
     profiles: [sso]
@@ -229,20 +231,20 @@ services:
     profiles: [sso]
     image: ${KEYCLOAK_IMAGE:-keycloak/keycloak:26.4.7}
     command: [start-dev, --import-realm]
-    # Its realm lives in the container and is made anew with it.
+    # Keycloak stores its realm in the container. A new container imports the realm again.
     read_only: false
     tmpfs: [/tmp]
     mem_limit: 1g
     environment:
       KC_HTTP_PORT: "8180"
       KC_HOSTNAME: http://127.0.0.1:8180
-    # One address for browsers and the server alike, and plain http on loopback for both: it shares the server's network.
+    # Shares the server's network, so that browsers and the server reach Keycloak at the same loopback URL.
     network_mode: service:server-sso
     secrets: [{source: sso_realm, target: /opt/keycloak/data/import/leaseforge-realm.json}]
 
 networks:
   front: {}
-  # Redis is reached by those beside it, and reaches nothing.
+  # Only containers on this network can reach Redis. Redis has no outside access.
   store: {internal: true}
 
 volumes:

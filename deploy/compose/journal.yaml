@@ -1,4 +1,4 @@
-# The Postgres journal (docs/operations/journal.md): a Postgres, and the server that copies jobs to it.
+# Adds Postgres and turns on the journal, which copies jobs to it. See docs/operations/journal.md.
 # docker compose --file compose.yaml --file journal.yaml up --detach
 services:
   server:
@@ -26,7 +26,7 @@ services:
     logging:
       driver: json-file
       options: {max-size: 10m, max-file: "5"}
-    # It writes a checkpoint before it stops.
+    # Gives Postgres time to write a checkpoint at shutdown.
     stop_grace_period: 60s
     environment:
       POSTGRES_USER: leaseforge

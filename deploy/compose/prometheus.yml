@@ -1,5 +1,5 @@
-# The Prometheus of compose.yaml: every container of `server`, `worker` and `gateway`, however many there are. Job names are those
-# that rules and dashboard of ../observability know.
+# Prometheus configuration for compose.yaml. Scrapes every `server`, `worker` and `gateway` container.
+# Keep the job names: the alert rules and the dashboard in ../observability use them.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -17,7 +17,7 @@ scrape_configs:
     authorization: {credentials_file: /run/secrets/metrics_token}
     dns_sd_configs: [{names: [worker], type: A, port: 8081, refresh_interval: 10s}]
 
-  # With the profile `grpc`; without it there is no such name and no target.
+  # Has targets only with the profile `grpc`.
   - job_name: leaseforge-gateway
     authorization: {credentials_file: /run/secrets/metrics_token}
     dns_sd_configs: [{names: [gateway], type: A, port: 8083, refresh_interval: 10s}]

@@ -1,4 +1,4 @@
-# Reads a copy of a snapshot of Redis, before a restore deletes the current volume. See docs/operations/backup.md.
+# Checks a copy of a Redis snapshot before a restore deletes the current volume. See docs/operations/backup.md.
 apiVersion: batch/v1
 kind: Job
 metadata:

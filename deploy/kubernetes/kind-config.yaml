@@ -1,5 +1,5 @@
 # kind create cluster --name leaseforge --config deploy/kubernetes/kind-config.yaml
-# kind 0.24 or later: its network keeps to network policies.
+# Needs kind 0.24 or later, which enforces network policies.
 kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 networking:
@@ -7,7 +7,7 @@ networking:
 nodes:
   - role: control-plane
     extraPortMappings:
-      # The node port of kind-traefik.yaml. Plain http, so for this machine alone.
+      # The node port of kind-traefik.yaml. Plain HTTP, so for local access only.
       - listenAddress: 127.0.0.1
         hostPort: 8080
         containerPort: 30080

@@ -1,5 +1,5 @@
-# The same as traefik-prefix.yaml, for a prefix that is to be stripped. The server has to be told that it is off already,
-# because /jobs is a path of its own, too: Traefik says so (X-Forwarded-Prefix) to LEASEFORGE_TRUSTED_PROXIES.
+# Like traefik-prefix.yaml, but strips the prefix. The server has its own /jobs route, so it needs X-Forwarded-Prefix
+# to detect a stripped path. Traefik sets that header. The server accepts it only from LEASEFORGE_TRUSTED_PROXIES.
 
 http:
   routers:

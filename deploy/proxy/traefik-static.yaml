@@ -1,4 +1,4 @@
-# The static configuration that traefik.yaml and its relatives count on: put them into the directory named below.
+# Traefik's static configuration. Put traefik.yaml, the dynamic configuration, in the directory named below.
 
 entryPoints:
   web:
@@ -9,7 +9,7 @@ entryPoints:
           to: websecure
           scheme: https
   websecure:
-    # What clients send as X-Forwarded-... is dropped, unless `forwardedHeaders` trusts them.
+    # Traefik drops a client's X-Forwarded-* headers, unless `forwardedHeaders` trusts that client.
     address: ":443"
 providers:
   file:

@@ -1,5 +1,5 @@
-# Leaseforge behind Traefik: its dynamic configuration, one of the files in the directory traefik-static.yaml names.
-# docs/operations/one-machine.md says what the server has to be told.
+# Leaseforge behind Traefik: the dynamic configuration. Put it in the directory that traefik-static.yaml names.
+# docs/operations/one-machine.md lists the server's settings.
 
 http:
   routers:
@@ -15,7 +15,7 @@ http:
         servers:
           - url: http://127.0.0.1:8080
           - url: http://127.0.0.1:8082
-        # With LEASEFORGE_STOP_DELAY=5 Traefik hears of a stop while requests are still taken.
+        # With LEASEFORGE_STOP_DELAY=5, Traefik removes a stopping server before that server refuses requests.
         healthCheck:
           path: /ready
           interval: 2s

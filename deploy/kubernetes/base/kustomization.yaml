@@ -1,4 +1,4 @@
-# The whole installation: the application and a Redis of its own. An overlay with a Redis elsewhere takes ./application alone.
+# The application and a bundled Redis. For an external Redis, use only ./application in your overlay.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: leaseforge

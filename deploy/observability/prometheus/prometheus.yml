@@ -1,8 +1,8 @@
-# A Prometheus for one installation. The rules and the dashboard know servers and workers by these two job names.
+# Prometheus configuration for one installation. Keep the job names: the alert rules and the dashboard use them.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
-  # Where people find docs/runbook; alerts link there. Left out, they name the file.
+  # The URL of your copy of docs/runbook, for links in alerts. Without it, alerts show the file name.
   # external_labels:
   #   runbooks: https://git.example.com/leaseforge/docs/runbook
 
@@ -10,7 +10,7 @@ rule_files:
   - rules/*.yml
 
 scrape_configs:
-  # Every server: each has figures of its own besides those of the installation.
+  # List every server. Each reports its own metrics as well as those of the installation.
   - job_name: leaseforge-server
     static_configs:
       - targets: ["localhost:8080"]
@@ -18,12 +18,12 @@ scrape_configs:
     # authorization:
     #   credentials_file: /run/secrets/metrics-token
 
-  # Every worker. With `--processes 2` the parent (8081) and each process: "localhost:8082", "localhost:8083".
+  # List every worker. With `--processes 2`, list the parent (port 8081) and both processes (8082 and 8083).
   - job_name: leaseforge-worker
     static_configs:
       - targets: ["localhost:8081"]
 
-  # Every gRPC gateway, if you run any.
+  # List every gRPC gateway, if you run any.
   # - job_name: leaseforge-gateway
   #   static_configs:
   #     - targets: ["localhost:8083"]

@@ -7,9 +7,9 @@ metadata:
   labels:
     app.kubernetes.io/name: leaseforge-server
   annotations:
-    # 1,000 jobs in one request are 16 MiB at most.
+    # A bulk request (up to 1,000 jobs) is at most 16 MiB.
     nginx.ingress.kubernetes.io/proxy-body-size: 17m
-    # Event streams: passed on line by line. They speak every 10 s, so the usual 60 s of patience are enough.
+    # Event streams must not be buffered. They send a heartbeat every 10 s, so the default timeout of 60 s is enough.
     nginx.ingress.kubernetes.io/proxy-buffering: "off"
 spec:
   ingressClassName: nginx

@@ -1,7 +1,7 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: leaseforge
-# Not in selectors: it would find its way into those of other people's pods (DNS) in the network policies.
+# The label is not added to selectors. Network policies would then stop matching other pods, such as DNS.
 labels:
   - pairs:
       app.kubernetes.io/part-of: leaseforge
@@ -15,13 +15,13 @@ resources:
   - worker-scaling.yaml
   - ingress.yaml
   - network-policies.yaml
-# A change of a setting changes the name, and so rolls out new pods.
+# Changing a setting changes the ConfigMap's name, which rolls out new pods.
 configMapGenerator:
   - name: leaseforge-server
     literals:
       - LEASEFORGE_API_ADDR=:8080
       - LEASEFORGE_LOG_FORMAT=json
-      # It goes on answering until the Ingress controllers have heard that it leaves.
+      # A stopping server accepts requests for this long, until the Ingress controller has removed it.
       - LEASEFORGE_STOP_DELAY=10
   - name: leaseforge-worker
     literals:

@@ -1,4 +1,4 @@
-# Nobody speaks to anybody here unless a rule below says so. Rules add up: overlays bring what else is needed.
+# Denies all traffic by default. The policies below, and those of overlays, allow what is needed.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -26,7 +26,7 @@ spec:
         - {protocol: UDP, port: 53}
         - {protocol: TCP, port: 53}
 ---
-# Probes come from the node, which is always let in.
+# Probes need no rule, because traffic from a pod's node is always allowed.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

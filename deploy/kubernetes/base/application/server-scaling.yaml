@@ -1,4 +1,4 @@
-# How many servers there are, and how many may be away at once. The Deployment names no number: it would undo this one.
+# Autoscaler and disruption budget for the servers. Do not set `replicas` in the Deployment: it resets the count.
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:
@@ -21,7 +21,7 @@ spec:
           averageUtilization: 70
   behavior:
     scaleDown:
-      # A lull of less than five minutes is not worth the drain.
+      # Scales down only after five minutes of low load.
       stabilizationWindowSeconds: 300
 ---
 apiVersion: policy/v1
@@ -32,7 +32,7 @@ metadata:
     app.kubernetes.io/name: leaseforge-server
 spec:
   maxUnavailable: 1
-  # One that is not ready may always go: it must not hold up the drain of a node.
+  # Unready pods can always be evicted, so that they do not block a node drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

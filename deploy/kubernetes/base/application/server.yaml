@@ -1,4 +1,4 @@
-# API and console. How many there are is the autoscaler's business (server-scaling.yaml).
+# The API and the console. The autoscaler sets the number of pods (server-scaling.yaml).
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -21,11 +21,11 @@ spec:
     spec:
       serviceAccountName: leaseforge-server
       automountServiceAccountToken: false
-      # Kubernetes would set LEASEFORGE_SERVER_PORT and the like, which are no settings of ours.
+      # Service links would add variables such as LEASEFORGE_SERVER_PORT, which look like Leaseforge settings.
       enableServiceLinks: false
-      # Gives the pod an init. As process 1, ours would miss an early SIGTERM and leave zombies.
+      # Makes the pause container PID 1. As PID 1, Leaseforge would miss an early SIGTERM and leave zombie processes.
       shareProcessNamespace: true
-      # LEASEFORGE_STOP_DELAY until nobody sends requests any more, then 10 s at most for those that are open.
+      # Must cover LEASEFORGE_STOP_DELAY, plus up to 10 s for open requests.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -85,7 +85,7 @@ spec:
           ports:
             - name: http
               containerPort: 8080
-          # Restarting it does not bring Redis back: whether it lives is not asked of Redis, whether it is ready is.
+          # Only readiness depends on Redis, because restarting this pod does not fix a Redis outage.
           livenessProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 10
@@ -103,7 +103,7 @@ spec:
             failureThreshold: 60
           resources:
             requests: {cpu: 250m, memory: 256Mi}
-            # A Python process computes on one core: the limit leaves it room and does not slow it down.
+            # A Python process uses about one core. The higher limit avoids CPU throttling.
             limits: {cpu: "2", memory: 512Mi}
           securityContext:
             allowPrivilegeEscalation: false

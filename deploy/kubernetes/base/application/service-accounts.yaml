@@ -1,4 +1,4 @@
-# Nothing here speaks to Kubernetes: accounts of their own, so that no right given to `default` reaches a pod, and no tokens.
+# The pods do not use the Kubernetes API. They get separate service accounts, with no permissions and no tokens.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

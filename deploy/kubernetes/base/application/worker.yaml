@@ -1,4 +1,4 @@
-# Runs jobs. The image of Leaseforge knows the demo tasks only: an overlay puts in yours, with the modules it is to load.
+# The workers. The base image has only the demo tasks. Set your image and your task modules in an overlay.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -12,7 +12,7 @@ spec:
       app.kubernetes.io/name: leaseforge-worker
   strategy:
     rollingUpdate:
-      # New ones first: the queues lose no slot while workers are replaced.
+      # Starts new pods before it stops old ones, so that a rollout does not reduce capacity.
       maxSurge: 25%
       maxUnavailable: 0
   template:
@@ -22,11 +22,11 @@ spec:
     spec:
       serviceAccountName: leaseforge-worker
       automountServiceAccountToken: false
-      # Kubernetes would set LEASEFORGE_SERVER_PORT and the like, which are no settings of ours.
+      # Service links would add variables such as LEASEFORGE_SERVER_PORT, which look like Leaseforge settings.
       enableServiceLinks: false
-      # Gives the pod an init. As process 1, ours would miss an early SIGTERM and leave zombies.
+      # Makes the pause container PID 1. As PID 1, Leaseforge would miss an early SIGTERM and leave zombie processes.
       shareProcessNamespace: true
-      # SIGTERM drains for LEASEFORGE_DRAIN_SECONDS (30) and then gives back what still runs: this must be longer.
+      # Must be longer than LEASEFORGE_DRAIN_SECONDS (30). After that time, a worker requeues its unfinished jobs.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -85,7 +85,7 @@ spec:
           ports:
             - name: probes
               containerPort: 8081
-          # Restarting it does not bring Redis back: whether it lives is not asked of Redis, whether it is ready is.
+          # Only readiness depends on Redis, because restarting this pod does not fix a Redis outage.
           livenessProbe:
             httpGet: {path: /livez, port: probes}
             periodSeconds: 10
@@ -103,7 +103,7 @@ spec:
             failureThreshold: 60
           resources:
             requests: {cpu: 250m, memory: 256Mi}
-            # What your tasks need comes on top. A Python process computes on one core: the limit leaves it room.
+            # Add what your tasks need. A Python process uses about one core. The higher limit avoids CPU throttling.
             limits: {cpu: "2", memory: 512Mi}
           securityContext:
             allowPrivilegeEscalation: false

@@ -1,4 +1,5 @@
-# One Redis with an append-only file on a volume: a restart loses nothing, but while it restarts nothing runs.
+# A single Redis with an append-only file on a volume. A restart loses no data, but no jobs start meanwhile.
+# Any edit of redis.conf or start-redis, even of a comment, renames the ConfigMap and restarts Redis.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: leaseforge

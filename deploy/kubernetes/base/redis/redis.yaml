@@ -1,5 +1,5 @@
-# Moving it is an interruption: jobs wait, workers and servers go on when it is back. So it has no disruption budget, which
-# for a single pod could only mean "never", and hold up every drain of its node.
+# While this pod restarts, jobs wait. Workers and servers reconnect when it is back.
+# It has no disruption budget, because a budget for a single pod would block every drain of its node.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -23,7 +23,7 @@ spec:
       serviceAccountName: leaseforge-redis
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # It writes its append-only file out before it leaves.
+      # Gives Redis time to flush its append-only file at shutdown.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -40,10 +40,10 @@ spec:
           ports:
             - name: redis
               containerPort: 6379
-          # Loading a large file takes its time, and until then every command is answered by an error.
+          # A large append-only file can take minutes to load. Until then, Redis answers commands with an error.
           startupProbe:
             exec: &ping
-              # -e: an error such as LOADING is a failure of the command.
+              # With -e, an error reply such as LOADING fails the check.
               command: [redis-cli, -e, --user, health, --pass, health, --no-auth-warning, ping]
             periodSeconds: 2
             timeoutSeconds: 5
@@ -95,7 +95,7 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            # The append-only file, its rewrite beside it, and room to grow: some four times maxmemory.
+            # At least four times maxmemory: for the append-only file, its rewrite, and growth.
             storage: 5Gi
 ---
 apiVersion: v1

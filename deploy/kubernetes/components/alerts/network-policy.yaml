@@ -12,7 +12,7 @@ spec:
   policyTypes: [Egress]
   egress:
     - to:
-        # The addresses of your receivers.
+        # The addresses of your mail servers and webhook receivers.
         - ipBlock:
             cidr: 10.30.0.0/24
       ports:

@@ -1,4 +1,4 @@
-# Enqueue and watch jobs over gRPC. The autoscaler sets the number of pods (scaling.yaml).
+# The gRPC gateway. The autoscaler sets the number of pods (scaling.yaml).
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -24,11 +24,11 @@ spec:
     spec:
       serviceAccountName: leaseforge-gateway
       automountServiceAccountToken: false
-      # Kubernetes would set LEASEFORGE_SERVER_PORT and the like, which are no settings of ours.
+      # Service links would add variables such as LEASEFORGE_SERVER_PORT, which look like Leaseforge settings.
       enableServiceLinks: false
-      # Gives the pod an init. As process 1, ours would miss an early SIGTERM and leave zombies.
+      # Makes the pause container PID 1. As PID 1, Leaseforge would miss an early SIGTERM and leave zombie processes.
       shareProcessNamespace: true
-      # LEASEFORGE_STOP_DELAY for clients to find other pods, then time for running calls to finish.
+      # Must cover LEASEFORGE_STOP_DELAY, plus time for running calls to finish.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -82,7 +82,7 @@ spec:
               value: :8083
             - name: LEASEFORGE_LOG_FORMAT
               value: json
-            # It still accepts calls until clients have found the other pods.
+            # A stopping gateway accepts calls for this long, until clients have switched to other pods.
             - name: LEASEFORGE_STOP_DELAY
               value: "10"
             - name: LEASEFORGE_REDIS_URL_FILE
@@ -96,7 +96,7 @@ spec:
               containerPort: 50051
             - name: probes
               containerPort: 8083
-          # Over HTTP, because gRPC probes of Kubernetes cannot use TLS. Only readiness depends on Redis.
+          # The probes use HTTP, because Kubernetes gRPC probes do not support TLS. Only readiness depends on Redis.
           livenessProbe:
             httpGet: {path: /livez, port: probes}
             periodSeconds: 10
@@ -114,7 +114,7 @@ spec:
             failureThreshold: 60
           resources:
             requests: {cpu: 250m, memory: 256Mi}
-            # A Python process computes on one core: the limit leaves it room and does not slow it down.
+            # A Python process uses about one core. The higher limit avoids CPU throttling.
             limits: {cpu: "2", memory: 512Mi}
           securityContext:
             allowPrivilegeEscalation: false
@@ -145,8 +145,8 @@ spec:
           emptyDir:
             sizeLimit: 64Mi
 ---
-# No cluster IP: it would balance connections, and a gRPC client sends all its calls over one. Clients get the addresses of
-# all ready pods instead and balance calls themselves (round_robin).
+# A headless Service. A cluster IP balances connections, but a gRPC client sends all calls over one connection.
+# Clients resolve the addresses of all ready pods and balance the calls themselves (round_robin).
 apiVersion: v1
 kind: Service
 metadata:

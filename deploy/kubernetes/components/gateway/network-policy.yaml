@@ -1,4 +1,4 @@
-# Label the pods of your programs to let them in: leaseforge-gateway-client: "true". Any namespace will do.
+# To allow a client in any namespace, give its pods the label leaseforge-gateway-client: "true".
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

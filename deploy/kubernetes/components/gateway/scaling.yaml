@@ -1,4 +1,4 @@
-# How many gateways there are, and how many may be away at once. The Deployment names no number: it would undo this one.
+# Autoscaler and disruption budget for the gateways. Do not set `replicas` in the Deployment: it resets the count.
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:
@@ -23,7 +23,7 @@ spec:
           averageUtilization: 70
   behavior:
     scaleDown:
-      # A lull of less than five minutes is not worth the drain.
+      # Scales down only after five minutes of low load.
       stabilizationWindowSeconds: 300
 ---
 apiVersion: policy/v1
@@ -36,7 +36,7 @@ metadata:
     app.kubernetes.io/part-of: leaseforge
 spec:
   maxUnavailable: 1
-  # One that is not ready may always go: it must not hold up the drain of a node.
+  # Unready pods can always be evicted, so that they do not block a node drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

@@ -12,7 +12,7 @@ spec:
   policyTypes: [Egress]
   egress:
     - to:
-        # Where your Postgres has its addresses.
+        # The addresses of your Postgres.
         - ipBlock:
             cidr: 10.20.0.0/24
       ports:

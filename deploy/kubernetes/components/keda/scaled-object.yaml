@@ -1,5 +1,5 @@
-# The trigger that asks for the most workers wins. Both count only the work of this Deployment: `job` is its name.
-# If the metrics of the servers or of the workers are missing, both results are empty and the number stays.
+# KEDA uses the trigger that needs the most workers. Both triggers select this Deployment by the label `job`.
+# If server or worker metrics are missing, both queries return nothing and the replica count does not change.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:
@@ -13,7 +13,7 @@ spec:
     apiVersion: apps/v1
     kind: Deployment
     name: leaseforge-worker
-  # Two, so that the loss of a node is not the loss of all. None would be cheaper and make the alerts fire.
+  # Two replicas survive the loss of a node. Scaling to zero would fire the alerts.
   minReplicaCount: 2
   maxReplicaCount: 20
   pollingInterval: 15
@@ -21,7 +21,7 @@ spec:
     horizontalPodAutoscalerConfig:
       behavior:
         scaleDown:
-          # A lull of less than five minutes is not worth the drain.
+          # Scales down only after five minutes of low load.
           stabilizationWindowSeconds: 300
   triggers:
     - type: prometheus
@@ -37,12 +37,12 @@ spec:
           )
           and on (queue) leaseforge_worker_queue_info{namespace="leaseforge", job="leaseforge-worker"}
           )
-        # Ready jobs for each worker: set it to what one of yours finishes in a minute.
+        # Target of ready jobs per worker. Set it to the number of jobs that one worker finishes in a minute.
         threshold: "100"
         ignoreNullValues: "false"
     - type: prometheus
       name: busy
-      # The share of slots that run a job. It keeps busy workers, and adds a quarter more while all slots are full.
+      # The fraction of busy slots. This prevents scaling down busy workers, and adds 25% while all slots are busy.
       metricType: Value
       metadata:
         serverAddress: http://prometheus-operated.monitoring.svc:9090

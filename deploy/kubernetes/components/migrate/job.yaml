@@ -7,7 +7,7 @@ metadata:
     app.kubernetes.io/name: leaseforge-migrate
     app.kubernetes.io/part-of: leaseforge
 spec:
-  # A Job cannot be changed, so it must be gone before the next upgrade.
+  # A Job is immutable, so it must be deleted before the next upgrade.
   ttlSecondsAfterFinished: 3600
   template:
     metadata:
@@ -21,7 +21,7 @@ spec:
       serviceAccountName: leaseforge-server
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Gives the pod an init. As process 1, ours would miss an early SIGTERM and leave zombies.
+      # Makes the pause container PID 1. As PID 1, Leaseforge would miss an early SIGTERM and leave zombie processes.
       shareProcessNamespace: true
       securityContext:
         runAsNonRoot: true

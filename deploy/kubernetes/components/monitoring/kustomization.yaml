@@ -1,4 +1,4 @@
-# For the Prometheus operator (kube-prometheus-stack): who is scraped, and the alerts of deploy/observability.
+# Scrape targets and the alert rules of deploy/observability, for the Prometheus operator (kube-prometheus-stack).
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

@@ -6,7 +6,7 @@ metadata:
   labels:
     app.kubernetes.io/name: leaseforge-server
     app.kubernetes.io/part-of: leaseforge
-    # Which monitors a Prometheus of kube-prometheus-stack takes, unless told otherwise.
+    # By default, kube-prometheus-stack loads only monitors that have its Helm release name in this label.
     release: kube-prometheus-stack
 spec:
   selector:
@@ -22,7 +22,7 @@ spec:
           name: leaseforge-metrics
           key: token
       relabelings:
-        # Rules and dashboard know them by this name.
+        # The alert rules and the dashboard use this job name.
         - targetLabel: job
           replacement: leaseforge-server
 ---
@@ -33,7 +33,7 @@ metadata:
   namespace: leaseforge
   labels:
     app.kubernetes.io/part-of: leaseforge
-    # Which monitors a Prometheus of kube-prometheus-stack takes, unless told otherwise.
+    # By default, kube-prometheus-stack loads only monitors that have its Helm release name in this label.
     release: kube-prometheus-stack
 spec:
   selector:
@@ -50,10 +50,10 @@ spec:
           name: leaseforge-metrics
           key: token
       relabelings:
-        # The port of worker or gateway, and that of each process if a worker's pod runs several.
+        # Scrapes the port of a worker or gateway, and the port of each additional worker process.
         - action: keep
           sourceLabels: [__meta_kubernetes_pod_container_port_name]
           regex: probes|process-\d+
-        # Rules and dashboard know them by this name.
+        # The alert rules and the dashboard use this job name.
         - targetLabel: job
           sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_name]

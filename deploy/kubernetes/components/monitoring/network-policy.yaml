@@ -20,5 +20,5 @@ spec:
               app.kubernetes.io/name: prometheus
       ports:
         - {protocol: TCP, port: 8080}
-        # The worker, and each process of one with up to 64 processes. The gateway has one of these ports, too.
+        # A worker and its processes (up to 64). The gateway's port is in this range too.
         - {protocol: TCP, port: 8081, endPort: 8145}

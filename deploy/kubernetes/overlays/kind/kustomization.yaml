@@ -1,4 +1,4 @@
-# All of it on one machine, with the demo tasks, at http://127.0.0.1:8080. docs/operations/kubernetes.md has the commands.
+# A complete local installation with the demo tasks, at http://127.0.0.1:8080. See docs/operations/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: leaseforge
@@ -14,8 +14,8 @@ configMapGenerator:
     literals:
       - LEASEFORGE_ENVIRONMENT=kind
       - LEASEFORGE_WEB_URL=http://127.0.0.1:8080
-      # The pods of kind-config.yaml, Traefik among them.
+      # The pod network of kind-config.yaml, which includes Traefik.
       - LEASEFORGE_TRUSTED_PROXIES=10.244.0.0/16
 patches:
-  # A laptop has no room to spare.
+  # A smaller Redis, to fit on a laptop.
   - path: small-redis.yaml

@@ -3,10 +3,10 @@ kind: Ingress
 metadata:
   name: leaseforge
   annotations:
-    # With cert-manager, which makes the Secret below: cert-manager.io/cluster-issuer: letsencrypt
+    # To let cert-manager create the TLS Secret below, add: cert-manager.io/cluster-issuer: letsencrypt
     traefik.ingress.kubernetes.io/router.entrypoints: websecure
     traefik.ingress.kubernetes.io/router.tls: "true"
-    # Takes their place without components/traefik.
+    # Used instead of the two annotations above if you remove components/traefik.
     nginx.ingress.kubernetes.io/force-ssl-redirect: "true"
 spec:
   tls:

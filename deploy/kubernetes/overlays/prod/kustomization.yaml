@@ -1,5 +1,5 @@
-# For production: a copy of this folder is yours. Put your names in place of example.com and of the addresses; the Secrets
-# are made in the cluster (docs/operations/kubernetes.md), none is kept here. Redis is elsewhere and spoken to over TLS.
+# A template for production, with an external Redis over TLS. Copy this folder, and replace example.com and the
+# IP addresses. It contains no Secrets: create them in the cluster (docs/operations/kubernetes.md).
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: leaseforge
@@ -9,7 +9,7 @@ resources:
 components:
   # Remove this line if the cluster runs ingress-nginx.
   - ../../components/traefik
-  # The gateway, the journal and alerts if you need them, the others once their operators are in the cluster:
+  # Optional components. `monitoring` needs the Prometheus operator, and `keda` needs KEDA and `monitoring`:
   # - ../../components/gateway
   # - ../../components/journal
   # - ../../components/alerts
@@ -18,11 +18,11 @@ components:
   # For an upgrade that changes the data layout:
   # - ../../components/migrate
 images:
-  # With `digest: sha256:...` in place of newTag an image cannot be another one tomorrow.
+  # To pin an image, replace newTag with `digest: sha256:...`.
   - name: leaseforge-server
     newName: registry.example.com/leaseforge-server
     newTag: 1.3.0.dev0
-  # Yours, made FROM leaseforge-worker (docs/operations/containers.md).
+  # Your image, based on leaseforge-worker (docs/operations/containers.md).
   - name: leaseforge-worker
     newName: registry.example.com/mytasks-worker
     newTag: 1.3.0.dev0
@@ -32,7 +32,7 @@ configMapGenerator:
     literals:
       - LEASEFORGE_ENVIRONMENT=production
       - LEASEFORGE_WEB_URL=https://jobs.example.com
-      # Where the pods of the Ingress controller have their addresses: X-Forwarded-For of others is not believed.
+      # The pod network of the Ingress controller. X-Forwarded-For from other addresses is ignored.
       - LEASEFORGE_TRUSTED_PROXIES=10.244.0.0/16
   - name: leaseforge-worker
     behavior: merge

@@ -17,7 +17,7 @@ spec:
       ports:
         - {protocol: TCP, port: 6379}
 ---
-# Single sign-on, and what your tasks call: https out of the cluster, nothing inside and no metadata service of a cloud.
+# Allows outbound HTTPS, for single sign-on and for your tasks. Private networks and cloud metadata services stay blocked.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

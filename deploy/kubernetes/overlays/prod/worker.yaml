@@ -1,4 +1,5 @@
-# The modules your image holds, and as much time as your longest job deserves: LEASEFORGE_DRAIN_SECONDS (30) and well beyond.
+# Set `args` to the task modules in your image. For long jobs, raise LEASEFORGE_DRAIN_SECONDS (30),
+# and keep terminationGracePeriodSeconds well above it.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,5 +1,5 @@
-# Alerts of Leaseforge. Each has a page in docs/runbook; the external label `runbooks` makes links of their names.
-# `promtool test rules tests/leaseforge.yml` tries them.
+# Alert rules. Each alert has a page in docs/runbook. Set the external label `runbooks` to link to these pages.
+# Test the rules with `promtool test rules tests/leaseforge.yml`.
 groups:
   - name: leaseforge
     rules:

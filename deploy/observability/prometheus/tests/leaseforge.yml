@@ -1,4 +1,4 @@
-# `promtool test rules` of the alerts: each fires when it should, and stays quiet when it should.
+# Tests of the alert rules, for `promtool test rules`. They cover when each alert fires and when it does not.
 rule_files:
   - ../rules/leaseforge.yml
 
@@ -22,7 +22,7 @@ tests:
       - {series: 'leaseforge_queue_consumers{queue="mail",instance="b"}', values: "1x30"}
       - {series: 'leaseforge_queue_paused{queue="mail",instance="a"}', values: "0x30"}
       - {series: 'leaseforge_queue_oldest_ready_seconds{queue="mail",instance="a"}', values: "20x30"}
-      # Two servers tell of the same six deaths in 15 minutes: that is six, not twelve.
+      # Two servers report the same six dead jobs in 15 minutes. They count as six, not twelve.
       - {series: 'leaseforge_tasks_dead_lettered_total{queue="mail",instance="a"}', values: "0+0.4x30"}
       - {series: 'leaseforge_tasks_dead_lettered_total{queue="mail",instance="b"}', values: "0+0.4x30"}
       - {series: 'leaseforge_lease_losses_total{queue="mail",instance="a"}', values: "0+0.2x30"}

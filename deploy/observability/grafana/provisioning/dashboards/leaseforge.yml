@@ -1,4 +1,4 @@
-# To /etc/grafana/provisioning/dashboards; the dashboards of ../../dashboards go where `path` says.
+# Copy this file to /etc/grafana/provisioning/dashboards. Copy the files in ../../dashboards to `path` below.
 apiVersion: 1
 providers:
   - name: leaseforge

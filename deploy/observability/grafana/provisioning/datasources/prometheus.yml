@@ -1,4 +1,5 @@
-# To /etc/grafana/provisioning/datasources. PROMETHEUS_URL is Grafana's environment: http://prometheus:9090
+# Copy this file to /etc/grafana/provisioning/datasources.
+# Set PROMETHEUS_URL in Grafana's environment, for example to http://prometheus:9090.
 apiVersion: 1
 datasources:
   - name: Prometheus

@@ -95,7 +95,7 @@ bench: .venv/.installed-dev ## measure this machine; results land in bench/resul
 bench-peers: .venv/.installed-dev .venv/peers/.installed ## compare with BullMQ, Celery, DBOS and eight other queues (needs Node.js and Postgres; ARGS=--help)
 	$(BIN)/python -m bench.peers $(ARGS)
 
-matrix: matrix-redis matrix-redis-py matrix-secure matrix-cluster matrix-soak matrix-images ## the long run before a release; its parts follow
+matrix: test-pythons test-oldest matrix-redis matrix-redis-py matrix-secure matrix-cluster matrix-soak matrix-images ## the long run before a release: test-pythons, test-oldest and the parts below
 
 matrix-redis: export LEASEFORGE_TEST_SERVER = redis
 matrix-redis: browser programs ## all tests on Debian's redis-server, also the soak tests

@@ -12,6 +12,7 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
+  # One job for each group of .ci/run, and for the wheel, the docs, the oldest packages and other Pythons.
   check-and-test:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
@@ -19,6 +20,10 @@ jobs:
       fail-fast: false
       matrix:
         python: ["3.11", "3.13"]
+        target: [check, test, test-slow, test-system, test-oldest, build, docs]
+        include:
+          # It installs its own Pythons, so it runs once.
+          - {python: "3.11", target: test-pythons}
     env:
       CI: "true"
     steps:
@@ -27,15 +32,18 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: sudo .ci/ensure faketime nginx pgbouncer postgres prometheus redis
-      - run: .ci/run
-      - run: make build
-      - run: make docs
+      - run: make ${{ matrix.target }}
 
+  # The other parts of `make matrix`.
   matrix:
     if: github.event_name == 'push'
     needs: check-and-test
     runs-on: ubuntu-24.04
     timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [matrix-redis, matrix-redis-py, matrix-secure, matrix-cluster, matrix-soak, matrix-images]
     env:
       CI: "true"
     steps:
@@ -44,7 +52,7 @@ jobs:
         with:
           python-version: "3.11"
       - run: sudo .ci/ensure faketime nginx pgbouncer postgres prometheus redis
-      - run: make matrix
+      - run: make ${{ matrix.target }}
 
   containers:
     if: github.event_name == 'push'

@@ -37,3 +37,12 @@ def test_only_the_cores_that_a_process_may_use_are_counted():
     command = ["env", "OMP_NUM_THREADS=4", "taskset", "--cpu-list", str(core), ROOT / ".ci/cores"]
 
     assert subprocess.check_output(command, text=True) == "1\n"
+
+
+def test_the_hosted_workflow_has_a_job_for_each_group_of_ci_and_each_part_of_the_matrix():
+    groups = re.findall(r"^make (\S+)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    [parts] = re.findall(r"^matrix: (.*?) ##", (ROOT / "Makefile").read_text().replace("\\\n", ""), re.MULTILINE)
+    lists = re.findall(r"\btarget: \[?([\w, -]+)", (ROOT / ".github/workflows/ci.yml").read_text())
+
+    assert {"test-pythons", "test-oldest"} <= set(parts.split()) - set(groups)
+    assert {*groups, *parts.split()} <= set(", ".join(lists).split(", "))

@@ -4,22 +4,26 @@
 -- Some workers of this layout keep no order: their jobs are returned as sampled, and the ids that they left are removed.
 -- Messages of lib/children.lua have no order either. A cancellation waits until its child has left the outbox.
 -- Cancellations are small, and a worker must see many to cancel running children last. So up to 200 come together.
+-- A reply has about 4 MiB at most, but always one job for each queue of the sample.
 --
 -- keys guard, outbox, reports
 -- ARGV[1] limit int maximum number, 1 to 200
 -- returns size of the outbox, packed follow-ups, number of due reports of batches
 -- flags allow-oom
 -- uses queue, outbox
-local function read_oldest(K, order_key, limit, entries)
-  local found = 0
+
+local OUTBOX_BYTES = 4194304
+
+local function read_oldest(K, order_key, limit, max_bytes, entries)
+  local found, bytes = 0, 0
   for _ = 1, limit + 1000 do
-    local id = found < limit and redis.call('ZRANGE', order_key, found, found)[1]
+    local id = found < limit and bytes < max_bytes and redis.call('ZRANGE', order_key, found, found)[1]
     if not id then
       return
     end
     local entry = redis.call('HGET', K.outbox, id)
     if entry and order_key_of(read_entry(entry)) == order_key then
-      found, entries[#entries + 1] = found + 1, entry
+      found, bytes, entries[#entries + 1] = found + 1, bytes + #entry, entry
     else
       redis.call('ZREM', order_key, id)
     end
@@ -36,8 +40,22 @@ local function read_cancellations(K, entries)
   end
 end
 
+-- Returns ids and entries in turn. Redis lists a small outbox in the same order each time, so the clock picks the start.
+local function read_sample(K, limit)
+  local ids, sample, bytes = redis.call('HRANDFIELD', K.outbox, limit), {}, 0
+  for i = 1, #ids do
+    if bytes >= OUTBOX_BYTES then
+      break
+    end
+    sample[2 * i - 1] = ids[(NOW_US + i) % #ids + 1]
+    sample[2 * i] = redis.call('HGET', K.outbox, sample[2 * i - 1])
+    bytes = bytes + #sample[2 * i]
+  end
+  return sample
+end
+
 local function read_outbox(K, A)
-  local sample = redis.call('HRANDFIELD', K.outbox, A[1], 'WITHVALUES')
+  local sample = read_sample(K, A[1])
   local entries, shares, has_cancellation = {}, {}, false
   for i = 1, #sample, 2 do
     local entry = read_entry(sample[i + 1])
@@ -54,7 +72,7 @@ local function read_outbox(K, A)
     read_cancellations(K, entries)
   end
   for order_key, share in pairs(shares) do
-    read_oldest(K, order_key, share, entries)
+    read_oldest(K, order_key, share, OUTBOX_BYTES * share / (#sample / 2), entries)
   end
   local reports = int_or_zero(ignore_damage(redis.pcall('ZCOUNT', K.reports, '-inf', NOW_TEXT)))
   return { redis.call('HLEN', K.outbox), entries, reports }

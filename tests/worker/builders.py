@@ -8,6 +8,7 @@ from typing import Any
 from leaseforge.core.transitions.worker import ExchangeResult
 from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import JobState, Options, ResultCode
+from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.call import Call
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
@@ -110,6 +111,8 @@ class ManualAttempts(Attempts):
 
 class ScriptedStore:
     """Answers calls from a list: a value, an exception to raise, or a function of the call. Remembers every call."""
+
+    address = parse_redis_url("redis://127.0.0.1")
 
     def __init__(self, *answers: Any) -> None:
         self.answers = list(answers)

@@ -1,7 +1,6 @@
 """Naming queues, and whose turn it is."""
 
 import asyncio
-import random
 from collections import Counter
 
 import pytest
@@ -97,12 +96,17 @@ def test_queues_claim_by_weight_or_equally(text: str, ratio: float) -> None:
     assert ratio * 0.7 < drawn["a"] / drawn["b"] < ratio * 1.5
 
 
-def test_a_drawn_queue_keeps_its_turn_until_it_has_claimed_or_has_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    order = ClaimOrder(parse_queues("a=3,b=1"), "a", "b")
-    draws = iter(["b", "a"])
-    monkeypatch.setattr(random, "choices", lambda queues, weights: [next(draws)])
-
-    order.claim("a")
-    assert [order.next(), order.next()] == ["b", "b"]
+def test_an_empty_queue_saves_up_no_share() -> None:
+    order = ClaimOrder(parse_queues("a=1,b=1"), "a", "b")
     order.claim("b", has_more=False)
-    assert order.next() == "a"
+    for _ in range(100):
+        order.claim("a")
+    order.slots.expect_work("b")
+    turns: Counter[str] = Counter()
+
+    for _ in range(40):
+        queue = str(order.next())
+        turns[queue] += 1
+        order.claim(queue)
+
+    assert 10 <= turns["b"] <= 21

@@ -10,6 +10,7 @@ from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.job_lines import JobLines
+from leaseforge_worker.claiming.lookout import Lookout
 from leaseforge_worker.claiming.loop import ClaimLoop
 from leaseforge_worker.claiming.recorder import JobRecorder
 from leaseforge_worker.jobs import attempt_end
@@ -94,6 +95,7 @@ class JobRunner:
             monitor=monitor,
         )
         self.claim_loops: dict[str, ClaimLoop] = {}
+        self.lookout = Lookout(store=store, slots=self.slots, wake=self.wake, clock=monitor.clock)
         self._settings = settings
         self._run_id = run_id
         self._store = store
@@ -118,6 +120,7 @@ class JobRunner:
             lease_ms=self._settings.lease_ms,
             store=self._store,
             slots=self.slots,
+            lookout=self.lookout,
             claimed_jobs=self.claimed_jobs,
             attempts=self.attempts,
             settlements=self._settlements,
@@ -127,6 +130,10 @@ class JobRunner:
             first_sweep=sweep_call(queue, backoff_base_ms=policy.backoff_base_ms, backoff_cap_ms=policy.backoff_cap_ms),
         )
         return claim_loop
+
+    def wake(self, queue: str) -> None:
+        """The queue's wake token was taken."""
+        self.claim_loops[queue].wake()
 
     def set_predecessor(self, predecessor: Predecessor | None) -> None:
         """Uses the slots that a recycled process has freed, first for the jobs that were claimed ahead."""
@@ -166,6 +173,7 @@ class JobRunner:
         self.slots.plan_next_claim()
         self.attempts.stopper.check(self.slots.running)
         for job in [job for job in self.slots.running if job.ended]:
+            job.settlement = None  # nothing sends it
             self.slots.free(job)
             self.attempts.start_waiting()
         orphans = set(self.claimed_jobs).difference(

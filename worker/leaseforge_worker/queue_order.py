@@ -15,12 +15,17 @@ class QueueSelection:
     """The queues from the worker's settings.
 
     `every`: all queues, new ones too. Without `weights` the order is strict: the worker claims from a queue only
-    while the queues before it are empty. With `weights`, each queue gets its share of the claims.
+    while the queues before it are empty. With `weights`, each queue gets its share of the jobs.
     """
 
     names: tuple[str, ...] = ()
     weights: Mapping[str, int] | None = None
     every: bool = False
+
+    @property
+    def is_strict(self) -> bool:
+        """True if the order of `names` decides, and not weights."""
+        return not self.every and self.weights is None
 
     def with_default(self, queues: Iterable[str]) -> "QueueSelection":
         """Returns this selection, or `queues` with equal weights if it is empty."""

@@ -13,7 +13,17 @@ from leaseforge.model.errors import LeaseforgeError, ScriptFault
 from leaseforge.model.keys import queue_key
 from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store.base_store import BaseStore
-from leaseforge.store.call import PIPELINE_CALLS, Call, GroupByServer, Pipeline, Plan, PlanItem, Replicated, Watch
+from leaseforge.store.call import (
+    PIPELINE_CALLS,
+    Call,
+    GroupByServer,
+    Pipeline,
+    Plan,
+    PlanItem,
+    Replicated,
+    Watch,
+    take_wake_tokens_call,
+)
 from leaseforge.store.connections import ASYNCIO, IS_REDIS_PY_RECENT, Client, open_client, with_sentinels
 from leaseforge.store.error_text import hide_passwords
 from leaseforge.store.kept_connection import KeptConnections
@@ -106,6 +116,23 @@ class Store(BaseStore):
                 await self._reconnect()
             raise to_store_error(error) from error
         return names[popped[0]] if popped else None
+
+    async def take_wake_tokens(self, queues: Sequence[str]) -> list[str]:
+        """Takes the wake tokens of these queues without waiting, and returns the queues that had one.
+
+        In a cluster it also returns those whose node sent an error. Raises StoreError.
+        A retry would not see the tokens of a lost reply, so use a store without retries.
+        """
+        if self.address.kind != "cluster":
+            return await self._call(take_wake_tokens_call(queues))
+        return await self._once(partial(self._take_from_nodes, queues))
+
+    async def _take_from_nodes(self, queues: Sequence[str]) -> list[str]:
+        pipeline = self._client.pipeline(transaction=False)
+        for queue in queues:
+            pipeline.execute_command("RPOP", queue_key(queue, "wake"))
+        replies = await pipeline.execute(raise_on_error=False)
+        return [queue for queue, reply in zip(queues, replies, strict=True) if reply is not None]
 
     async def ping(self) -> None:
         """Checks once that the server answers. Raises StoreUnavailable."""

@@ -164,6 +164,12 @@ def read_key_call(
     return script_call("read_key", SYSTEM, (("command", command),), read, arguments, any=key)
 
 
+def take_wake_tokens_call(queues: Sequence[str]) -> Call[list[str]]:
+    """A call that takes the wake tokens of queues, and returns those that had one. Not for a cluster."""
+    args = (("queues", " ".join(queues)),)
+    return script_call("take_wake_tokens", queues[0], args, lambda raw: [name.decode() for name in raw])
+
+
 def fixed_key(queue: str, name: str) -> str:
     """The Redis key that Lua calls `name`, for a queue or for SYSTEM."""
     return queue_key(queue, STORED_NAMES.get(name, name))

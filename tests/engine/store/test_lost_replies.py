@@ -27,6 +27,7 @@ from leaseforge.model.jobs import JobState, Members, ResultCode
 from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge.model.schedule import Schedule
 from leaseforge.model.validation import new_job
+from leaseforge.store.call import take_wake_tokens_call
 from leaseforge.store.server_check import layout_call
 from tests.engine.store.any_store import AnyStore, open_store
 from tests.engine.store.lost_reply_scenarios import SCENARIOS as LATER_SCENARIOS
@@ -102,6 +103,13 @@ async def check_idle(door: AnyStore, live_queue: LiveQueue) -> None:
     live_queue.raw.hset(live_queue.key("meta"), "rolled", live_queue.now_ms() // 10_000)
     live_queue.raw.hset(live_queue.key("meta"), "full_sweep_at", live_queue.now_ms())
     assert await door.run(check_idle_call(live_queue.name))
+
+
+async def take_wake_tokens(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.add()
+    assert await door.run(take_wake_tokens_call([live_queue.name])) == []  # so a worker asks the queue after an error
+    live_queue.sweep()
+    assert live_queue.take_wake_token()
 
 
 async def tick(door: AnyStore, live_queue: LiveQueue) -> None:
@@ -208,6 +216,7 @@ SCENARIOS: dict[Scenario, set[str]] = {
     exchange: {"exchange"},
     renew: {"renew"},
     check_idle: {"check_idle"},
+    take_wake_tokens: {"take_wake_tokens"},
     tick: {"sweep"},
     batch: {"start_batch", "add_members", "set_batch_producer", "receive_reports", "mark_reported"},
     schedule: {"write_schedule", "fire_schedule", "delete_schedule"},

@@ -15,6 +15,7 @@ from leaseforge.model.retry_policy import Retry, revision_of
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call
 from leaseforge_worker.claiming import loop as loop_module
+from leaseforge_worker.claiming.lookout import Lookout
 from leaseforge_worker.claiming.loop import LANES, ClaimLoop, take_batch
 from leaseforge_worker.claiming.recorder import JobRecorder
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
@@ -59,6 +60,7 @@ class ClaimHarness:
         )
         self.attempts = ManualAttempts(self.slots, self.started.append)
         self.settlements = SettlementQueues(self.jobs)
+        self.lookout = Lookout(store=self.store, slots=self.slots, wake=lambda queue: None, clock=self.clock)
         self.loop = self.add_loop(queues[0], self.store, first_sweep)
 
     def add_loop(self, queue: str, store: ScriptedStore, first_sweep: Call[SweepResult] | None = None) -> ClaimLoop:
@@ -68,6 +70,7 @@ class ClaimHarness:
             lease_ms=10_000,
             store=store,
             slots=self.slots,
+            lookout=self.lookout,
             claimed_jobs=self.jobs,
             attempts=self.attempts,
             settlements=self.settlements,
@@ -463,7 +466,7 @@ async def both_lanes(harness: ClaimHarness) -> AsyncIterator[None]:
 
 @pytest.mark.parametrize(
     ("slots", "more", "weights", "under_way"),
-    [(4, True, None, 2), (4, False, None, 1), (1, True, None, 1), (4, True, {"default": 1, "other": 0}, 1)],
+    [(4, True, None, 2), (4, False, None, 1), (1, True, None, 1), (4, True, {"default": 10**9, "other": 1}, 1)],
     ids=["backlog", "no backlog", "one slot", "another queue waits for its share"],
 )
 async def test_a_second_claim_joins_the_first_only_for_a_backlog(

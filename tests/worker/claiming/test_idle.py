@@ -9,6 +9,7 @@ import pytest
 from leaseforge.core.transitions.worker import SweepResult
 from leaseforge.features.workers.model import Registered, WorkerState
 from leaseforge.tasks.registry import Registry
+from leaseforge_worker.claiming.lookout import Lookout
 from leaseforge_worker.claiming.wait import WakeupWaiter
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.settlements import SettlementQueues
@@ -132,7 +133,10 @@ class IdleWorker:
         slots.admit("default", [], reserved=slots.reserve("default"), has_more=False)
         slots.plan_next_claim()
         claim_due.clear()
-        waiter = WakeupWaiter(store=self.redis, slots=slots, wake=lambda queue: None, monitor=self.monitor)
+        lookout = Lookout(store=self.redis, slots=slots, wake=lambda queue: None, clock=self.clock)
+        waiter = WakeupWaiter(
+            store=self.redis, slots=slots, lookout=lookout, wake=lambda queue: None, monitor=self.monitor
+        )
 
         async def turn() -> float:
             await waiter.run_once()

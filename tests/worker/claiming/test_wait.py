@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from leaseforge.model.errors import StoreUnavailable
+from leaseforge_worker.claiming.lookout import Lookout
 from leaseforge_worker.claiming.wait import WakeupWaiter
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.monitoring.monitor import Monitor
@@ -50,7 +51,10 @@ class WaiterHarness:
             self.slots.add_queue(queue, wakeup)
         self.woken: list[str] = []
         self.monitor = Monitor()
-        self.waiter = WakeupWaiter(store=self.store, slots=self.slots, wake=self.woken.append, monitor=self.monitor)
+        lookout = Lookout(store=self.store, slots=self.slots, wake=self.woken.append, clock=self.monitor.clock)
+        self.waiter = WakeupWaiter(
+            store=self.store, slots=self.slots, lookout=lookout, wake=self.woken.append, monitor=self.monitor
+        )
 
     def found_empty(self, *names: str) -> None:
         for name in names:
@@ -110,7 +114,7 @@ async def test_it_does_not_wait_without_a_free_slot_and_waits_again_when_one_is_
     harness = WaiterHarness(slots=1)
     harness.found_empty("a", "b")
     job = claimed_job(lambda: 0.0)
-    harness.slots.admit("a", [job], reserved=0, has_more=None)
+    harness.slots.admit("a", [job], reserved=0, has_more=False)
     harness.slots.take_next()
     harness.slots.plan_next_claim()
     assert not harness.slots.idle.is_set()

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from leaseforge.model.errors import StoreError
 from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.store.async_store import Store
+from leaseforge_worker.claiming.lookout import Lookout
 from leaseforge_worker.claiming.loop import LONGEST_PAUSE_S
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.slots import Slots
@@ -21,16 +22,23 @@ class WakeupWaiter:
     wherever claimable jobs have none.
     """
 
-    def __init__(self, *, store: Store, slots: Slots, wake: Callable[[str], None], monitor: Monitor) -> None:
+    def __init__(
+        self, *, store: Store, slots: Slots, lookout: Lookout, wake: Callable[[str], None], monitor: Monitor
+    ) -> None:
         self._store = store
         self._slots = slots
+        self._lookout = lookout
         self._wake = wake
         self._redis_status = monitor.redis_status
 
     async def run(self) -> None:
-        """Waits until cancelled, with as many concurrent waits as the store needs."""
+        """Waits until cancelled, with as many concurrent waits as the store needs.
+
+        It also runs the lookout, so that nothing takes a token after this task has ended.
+        """
         total = self._store.concurrent_waits
         waits = [asyncio.create_task(self._run_share(number, total), name=f"wait-{number}") for number in range(total)]
+        waits.append(asyncio.create_task(self._lookout.run(), name="lookout"))
         try:
             await asyncio.gather(*waits)
         finally:
@@ -55,7 +63,9 @@ class WakeupWaiter:
         if not queues:
             await asyncio.sleep(WAIT_S)
             return
-        queue = await self._store.wait(queues, timeout_s=WAIT_S)
+        # In a cluster, a wait for several queues blocks on one after another.
+        with self._lookout.watching(queues if total == 1 or len(queues) == 1 else ()):
+            queue = await self._store.wait(queues, timeout_s=WAIT_S)
         self._redis_status.worked("wait")
         self._redis_status.claim_answered()
         if queue is not None:

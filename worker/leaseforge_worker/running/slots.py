@@ -1,7 +1,6 @@
-"""Decides which queue may claim how many jobs, and assigns claimed jobs to free slots."""
+"""Decides how many jobs a queue may claim, and assigns claimed jobs to free slots."""
 
 import asyncio
-import random
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -13,6 +12,7 @@ from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.monitoring.clock import Clock
 from leaseforge_worker.queue_order import QueueSelection
+from leaseforge_worker.running.queue_chooser import QueueChooser
 from leaseforge_worker.runtime.event_loop import TIMER_TOLERANCE_S
 
 log = structlog.get_logger()
@@ -21,6 +21,7 @@ PREFETCH_S = 0.05
 """A worker claims ahead only jobs that should start within about this time. It leaves the others to other workers."""
 STALLED_S = 0.5
 """A job claimed ahead that waited this long for a slot is given back, so that another worker can run it."""
+_CALL_S = 0.001
 _WEIGHT = 1 / 16
 _MARGIN = 2.0
 
@@ -55,18 +56,21 @@ class PrefetchEstimate:
 
     def depth(self, slots: int) -> int:
         """Number of jobs that may be claimed beyond the free slots. 0 until the first handler has ended."""
-        if not self._has_samples:
-            return 0
-        return int(slots * PREFETCH_S / (self._mean + _MARGIN * self._spread + 1e-6))
+        return int(slots * PREFETCH_S / self._handler_s()) if self._has_samples else 0
+
+    def short_depth(self, slots: int) -> int:
+        """Like `depth`, but less for handlers that are slower than a call to Redis. They gain little from more."""
+        return int(self.depth(slots) * min(1.0, _CALL_S / self._handler_s()))
+
+    def _handler_s(self) -> float:
+        return self._mean + _MARGIN * self._spread + 1e-6
 
 
 class Slots:
     """Answers how many jobs a queue may claim now, and assigns slots in the order claimed.
 
-    A queue may have work when it is new, when its wake token came, and as long as its claims find more jobs than
-    they may take. Among these queues, the order or the weights of `selection` decide which one claims next. Its loop
-    is woken through the event given to `add_queue`. `idle` is set while a slot is free and no queue may have work:
-    then the worker waits for wake tokens.
+    `QueueChooser` decides which queue claims next. Its loop is woken through the event given to `add_queue`.
+    `idle` is set while a slot is free and no queue may have work: then the worker waits for wake tokens.
 
     `renew_soon` asks for an early renewal of leases. `give_back` releases jobs that never started.
     All methods belong to the event loop.
@@ -92,19 +96,20 @@ class Slots:
         self.starts_left: int | None = None
         """The jobs that may still start before the process is recycled. No more are claimed."""
         self.batch_size = batch_size
-        self._is_strict = not selection.every and selection.weights is None
-        self._weights = selection.weights or {}
-        self._ranks = {name: rank for rank, name in enumerate(selection.names)}
+        self._chooser = QueueChooser(selection)
         self._claimed_jobs = claimed_jobs
         self._renew_soon = renew_soon
         self._give_back = give_back
         self._clock = clock
         self._wakeups: dict[str, asyncio.Event] = {}
-        self._with_work: dict[str, None] = {}
-        self._drawn: str | None = None
         self._prefetch = PrefetchEstimate()
-        self._has_key_limits = False
-        """Whether the last claim had a job with a key limit. Claimed ahead, such jobs would block their keys."""
+        later_queues = selection.names[1:] if selection.is_strict else ()
+        self._later_prefetch = {queue: PrefetchEstimate() for queue in later_queues}
+        """In strict order, the jobs that a later queue claims ahead delay those of an earlier one."""
+        self._with_key_limits: set[str] = set()
+        """Queues whose last claim had a job with a key limit. Claimed ahead, such jobs would block their keys."""
+        self._most_ahead: dict[str, int] = {}
+        """For each queue with `max_running`, the jobs that may be claimed ahead."""
         self._waiting: deque[ClaimedJob] = deque()
         self._to_renew: dict[ClaimedJob, None] = {}
         self._stall_timer: asyncio.TimerHandle | None = None
@@ -119,64 +124,77 @@ class Slots:
     def add_queue(self, queue: str, wakeup: asyncio.Event) -> None:
         """Serves one more queue. `wakeup` is set when the queue should claim."""
         self._wakeups[queue] = wakeup
+        self._chooser.add(queue)
         self.expect_work(queue)
 
     def expect_work(self, queue: str) -> None:
         """The queue may have work: its wake token came, or its rate limit allows the next job."""
-        self._with_work[queue] = None
+        self._chooser.note_work(queue)
         self._wake_next()
 
     def expect_work_everywhere(self) -> None:
         """Every queue may have work, because wake tokens may be lost."""
-        self._with_work = dict.fromkeys(self._wakeups)
+        for queue in self._wakeups:
+            self._chooser.note_work(queue)
         self._wake_next()
 
     def should_claim(self, queue: str) -> bool:
         """Returns whether the queue is next and the worker has room for its jobs."""
-        return queue in self._with_work and self._has_room_for_claim() and self._next_queue() == queue
+        return self._chooser.next_queue() == queue and self._has_room_for_claim(queue)
+
+    def passed_over_by(self, queue: str) -> list[str]:
+        """Returns the queues that count as empty, but could come before `queue`. Empty unless `queue` may claim now."""
+        return self._chooser.rivals_of(queue) if len(self._wakeups) > 1 and self._room(queue) else []
+
+    def claims_batches_ahead(self, queue: str) -> bool:
+        """Returns whether handlers are so fast that a whole batch may be claimed ahead."""
+        return self._depth(queue) >= self.batch_size
 
     def has_room_for_second_claim(self, queue: str) -> bool:
         """Returns whether the queue may claim a full batch while its last claim is under way.
 
-        Never with one slot, where jobs must run strictly in order, or while other queues wait for their weighted share.
+        Never with one slot, where jobs must run strictly in order.
         """
-        if self.count == 1 or self._room(self._depth()) < self.batch_size or self._next_queue() != queue:
-            return False
-        return self._is_strict or len(self._with_work) == 1
+        return self.count > 1 and self._room(queue) >= self.batch_size and self._chooser.can_claim_twice(queue)
 
     def reserve(self, queue: str) -> int:
         """Returns how many jobs this queue may claim now. Reserves room until `admit` or `cancel_reservation`."""
-        if self._next_queue() not in (None, queue):
-            return 0
-        count = min(self._room(self._depth()), self.batch_size)
+        count = min(self._room(queue), self.batch_size)
         self.reserved += count
+        self._chooser.note_call(queue)
+        if self._chooser.next_queue() not in (None, queue):
+            self._wake_next()  # it may claim the room that is left
         return count
 
     def cancel_reservation(self, queue: str, reserved: int) -> None:
         """Redis did not answer a claim. Other queues may claim meanwhile."""
         self.reserved -= reserved
-        self._with_work.pop(queue, None)
+        self._chooser.note_failure(queue)
         self._wake_next()
 
-    def admit(self, queue: str, jobs: Sequence[ClaimedJob], *, reserved: int, has_more: bool | None) -> None:
-        """Takes in claimed jobs. Start those that fit, then call `plan_next_claim`.
+    def admit(
+        self, queue: str, jobs: Sequence[ClaimedJob], *, reserved: int, has_more: bool, spare: int | None = None
+    ) -> None:
+        """Takes in the answer to a call. Start the jobs that fit, then call `plan_next_claim`.
 
-        `has_more`: whether the queue has more work; None if the call did not ask for jobs.
+        `spare`: the further jobs that the queue's `max_running` allows.
         """
         self.reserved -= reserved
-        if reserved and queue == self._drawn:
-            self._drawn = None
-        if has_more:
-            self._with_work[queue] = None
-        elif has_more is not None:
-            self._with_work.pop(queue, None)
+        # A claim that only passed over held jobs counts as one job, so that it cannot keep the turn.
+        self._chooser.note_answer(queue, jobs=len(jobs) or int(reserved > 0 and has_more), has_more=has_more)
         if jobs:
             now = self._clock()
-            self._has_key_limits = False
+            self._with_key_limits.discard(queue)
             for job in jobs:
                 job.waiting_since = now
-                self._has_key_limits |= job.claim.has_key_limit
+                if job.claim.has_key_limit:
+                    self._with_key_limits.add(queue)
             self._waiting.extend(jobs)
+        if spare is None:
+            self._most_ahead.pop(queue, None)
+        else:
+            # Jobs claimed ahead count as running. They must leave room for the free slots of other workers.
+            self._most_ahead[queue] = max(0, (spare + self.buffered) // 2 - self.count)
 
     def plan_next_claim(self) -> None:
         """Wakes the queue that claims next, and watches the jobs that found no free slot."""
@@ -229,8 +247,14 @@ class Slots:
     def free(self, job: ClaimedJob) -> None:
         """Frees the slot of an ended attempt."""
         self.running.discard(job)
+        queue = job.claim.queue
+        if job.settlement is not None:
+            self._chooser.note_end(queue)
         if job.started_at:
-            self._prefetch.observe((job.ended_at or self._clock()) - job.started_at)
+            seconds = (job.ended_at or self._clock()) - job.started_at
+            self._prefetch.observe(seconds)
+            if queue in self._later_prefetch:
+                self._later_prefetch[queue].observe(seconds)
         if len(self.running) + len(self._waiting) < self.count and self.has_free_slot():
             self._wake_next()
 
@@ -268,44 +292,36 @@ class Slots:
         """Slots that no claimed or requested job will fill. Negative while jobs are claimed ahead."""
         return self.count - len(self.running) - self.buffered - self.reserved
 
-    def _depth(self) -> int:
-        """Number of jobs that may be claimed ahead."""
-        return 0 if self._has_key_limits else min(self._prefetch.depth(self.count), 2 * self.batch_size)
+    def _depth(self, queue: str) -> int:
+        """Number of jobs that may be claimed ahead when this queue claims."""
+        if queue in self._with_key_limits:
+            return 0
+        depth = min(self._prefetch.depth(self.count), 2 * self.batch_size)
+        if queue in self._later_prefetch:
+            depth = min(depth, self._later_prefetch[queue].short_depth(self.count))
+        return min(depth, self._most_ahead.get(queue, depth))
 
-    def _room(self, depth: int) -> int:
-        """Number of jobs that the worker may still claim. Unsettled jobs count, so slow settling slows claiming."""
+    def _room(self, queue: str) -> int:
+        """Number of jobs that the queue may still claim. Unsettled jobs count, so slow settling slows claiming."""
         if not self.is_accepting:
             return 0
-        to_start = self._free_slots() + depth
+        to_start = self._free_slots() + self._depth(queue)
         if self.starts_left is not None:
             to_start = min(to_start, self.starts_left - self.buffered - self.reserved)
         to_settle = self.count + 4 * self.batch_size - len(self._claimed_jobs) - self.reserved
-        return max(0, min(to_start, to_settle))
+        return self._chooser.share_of(queue, max(0, min(to_start, to_settle)))
 
-    def _has_room_for_claim(self) -> bool:
-        depth = self._depth()
-        return (self._free_slots() > 0 or self.buffered * 2 <= depth) and self._room(depth) > 0
-
-    def _next_queue(self) -> str | None:
-        """The queue that claims next: the first one in strict order, else one drawn by weight until it has claimed."""
-        queues = self._with_work
-        if not queues:
-            return None
-        if len(queues) == 1:
-            [self._drawn] = queues
-        elif self._is_strict:
-            return min(queues, key=self._ranks.__getitem__)
-        elif self._drawn not in queues:
-            [self._drawn] = random.choices(list(queues), [self._weights.get(queue, 1) for queue in queues])
-        return self._drawn
+    def _has_room_for_claim(self, queue: str) -> bool:
+        return (self._free_slots() > 0 or self.buffered * 2 <= self._depth(queue)) and self._room(queue) > 0
 
     def _wake_next(self) -> None:
         """Wakes the loop of the queue that should claim. Without one, a free slot makes the worker idle."""
-        if not self._with_work and self._wakeups and self.has_free_slot():
+        queue = self._chooser.next_queue()
+        if queue is None and self._wakeups and self.has_free_slot():
             self.idle.set()
             return
         self.idle.clear()
-        if self._with_work and self._has_room_for_claim() and (queue := self._next_queue()) is not None:
+        if queue is not None and self._has_room_for_claim(queue):
             self._wakeups[queue].set()
 
     def _watch_for_stall(self) -> None:

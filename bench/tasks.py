@@ -13,6 +13,12 @@ async def nothing(_ctx: Context, payload: dict[str, int]) -> None:
     """Does nothing."""
 
 
+@task
+async def follows(ctx: Context, payload: dict[str, int]) -> None:
+    """Enqueues a follow-up for another queue."""
+    ctx.enqueue(nothing, payload, queue="other")
+
+
 @task(max_attempts=3, retry_delay=0.001, max_retry_delay=0.001)
 async def fails(_ctx: Context, payload: dict[str, int]) -> None:
     """Always fails."""

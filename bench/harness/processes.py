@@ -84,6 +84,8 @@ def workers(
     concurrency: int | None = None,
     batch: int | None = None,
     program: Sequence[str] = LEASEFORGE,
+    queues: str = QUEUE,
+    checkout: Path | None = None,
 ) -> Iterator[Children]:
     """Starts worker processes, waits until they are registered and idle, and stops them at the end.
 
@@ -98,10 +100,11 @@ def workers(
                 bench.url,
                 "bench.tasks",
                 "--queues",
-                QUEUE,
+                queues,
                 *arguments,
                 program=program,
                 wait=False,
+                env=checkout_environment(checkout),
                 METRICS_ADDR="off",
             )
             for _ in range(processes)

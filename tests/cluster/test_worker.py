@@ -15,6 +15,7 @@ from tests.faults.ledger import Ledger
 from tests.faults.ordered_run import OrderedRun
 from tests.faults.workers import Crew
 from tests.support.waiting import eventually
+from tests.worker.peak import MOST_OVERTAKERS, Peak
 from tests.worker.workers import a_worker, ended, enqueue
 
 QUEUES = ("flow", "flow.next")
@@ -38,6 +39,17 @@ async def test_a_worker_waits_for_queues_on_different_nodes(cluster: OwnCluster,
             ids = await enqueue(store, *(new_job("echo", queue=queue) for queue in QUEUES))
 
             assert {(await ended(store, job_id)).state for job_id in ids} == {JobState.COMPLETED}
+
+
+async def test_urgent_job_on_another_node_does_not_wait_for_a_backlog(cluster: OwnCluster) -> None:
+    urgent, mail = QUEUES
+    async with AsyncClient(cluster.url) as client:
+        peak = Peak(client, cluster.url)
+        await peak.fill(queue=mail)
+        async with peak.worker(f"{urgent},{mail}"):
+            await peak.next_starts(40)
+
+            assert await peak.overtakers(await peak.enqueue(queue=urgent)) <= MOST_OVERTAKERS
 
 
 async def test_pages_store_jobs_on_other_nodes_where_a_cancellation_reaches_them(cluster: OwnCluster) -> None:

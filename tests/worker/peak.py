@@ -14,6 +14,7 @@ SLOTS = 4
 TASK_S = 0.01
 MOST_OVERTAKERS = SLOTS * (1 + 5 + 12)
 """The jobs in slots, those claimed ahead for 50 ms, and the claims during a look's age plus 100 ms."""
+FAN_OUT = 20
 STARVED = 3000
 """A test stops waiting for a job after this many others."""
 
@@ -59,6 +60,9 @@ class Peak:
                     await self.gate.wait()
                 case "follow up":
                     return ctx.enqueue(self.job(**options)).id
+                case "fan out":
+                    for _ in range(FAN_OUT):
+                        ctx.enqueue(self.job(**options))
                 case "sleep":
                     await AsyncSteps().sleep("nap", 0.05)
                 case "signal":

@@ -10,19 +10,13 @@ from leaseforge_worker.loops.sweeper import QueueSweeper
 from tests.support.live_queue import LiveQueue
 from tests.support.proxy import calls_of, proxied
 from tests.support.waiting import eventually
-from tests.worker.peak import MOST_OVERTAKERS, SLOTS, Peak
+from tests.worker.peak import FAN_OUT, MOST_OVERTAKERS, SLOTS, Peak
 
 
 @pytest.fixture
 async def peak(redis_url):
     async with AsyncClient(redis_url) as client:
         yield Peak(client, redis_url)
-
-
-@pytest.fixture
-def no_sweeps(monkeypatch):
-    """A sweep would replace a missing wake token."""
-    monkeypatch.setattr(QueueSweeper, "run", lambda _self: asyncio.Event().wait())
 
 
 # Each event makes a job with the given options ready, and returns its id.
@@ -149,12 +143,12 @@ async def test_few_jobs_of_a_backlog_overtake_a_job_that_becomes_ready(peak, sub
     events = EVENTS | (EVENTS_OF_A_QUEUE if options is None else {})
     for queue in OWN_QUEUES:
         await peak.client.set_limits(queue, max_running=None)
-    await peak.client.set_limits("mail", **{"rate": None} | limits)
     for flood in floods:
         await peak.fill(300, queue="mail", **flood)
         if "key_limit" in flood:
             with LiveQueue(peak.url, "mail") as queue:  # a worker with free slots has held the flood
                 queue.claim(200, lease_ms=100)
+    await peak.client.set_limits("mail", **{"rate": None} | limits)
 
     async def count(event, own_queue):
         own = {"queue": own_queue} if options is None else {"queue": "mail", "key": own_queue} | options
@@ -164,11 +158,11 @@ async def test_few_jobs_of_a_backlog_overtake_a_job_that_becomes_ready(peak, sub
         await peak.next_starts(10 * SLOTS)
         found = await asyncio.gather(*map(count, events.values(), OWN_QUEUES), return_exceptions=True)
 
-    print(way, dict(zip(events, found, strict=True)))
     for name, overtakers in zip(events, found, strict=True):
         with subtests.test(name):
             if isinstance(overtakers, BaseException):
                 raise overtakers
+            print(f"{way} | {name} | {overtakers}")
             assert overtakers <= MOST_OVERTAKERS
 
 
@@ -180,9 +174,9 @@ async def test_few_jobs_of_a_backlog_overtake_a_job_that_becomes_ready(peak, sub
 async def test_job_that_an_end_makes_claimable_comes_before_a_later_queue(peak, limits, options):
     jobs = 20
     await peak.client.set_limits("urgent", **{"rate": None} | limits)
-    await peak.client.enqueue_many(peak.job(queue="urgent", **options) for _ in range(jobs))
+    await peak.client.enqueue_many(peak.job(queue="urgent", **options) for _ in range(jobs + 1))
     with LiveQueue(peak.url, "urgent") as queue:  # holds the jobs behind the first
-        queue.settle(queue.claim(jobs)[0], Outcome.RELEASE)
+        queue.settle(queue.claim(jobs + 1)[0], Outcome.COMPLETE)
     await peak.fill(queue="mail")
 
     async with peak.worker("urgent,mail", slots=1):
@@ -231,7 +225,8 @@ async def test_call_that_settles_a_later_queue_does_not_pass_a_waiting_job(peak)
 
 
 @pytest.mark.one_server
-async def test_urgent_job_starts_although_the_reply_to_its_look_is_lost(peak, no_sweeps):
+async def test_urgent_job_starts_although_the_reply_to_its_look_is_lost(peak, monkeypatch):
+    monkeypatch.setattr(QueueSweeper, "run", lambda _self: asyncio.Event().wait())  # a sweep would replace the token
     await peak.fill(queue="mail")
     with proxied(peak.url) as (proxy, url):
         async with peak.worker("urgent,mail", url=url):
@@ -241,18 +236,6 @@ async def test_urgent_job_starts_although_the_reply_to_its_look_is_lost(peak, no
             await peak.reach(await peak.enqueue(queue="urgent"), "completed")
 
     assert proxy.lost > 0
-
-
-async def test_full_worker_wakes_the_others_when_the_rate_allows_the_next_job(peak, no_sweeps):
-    await peak.client.set_limits("mail", rate=1, burst=1)
-    await peak.client.enqueue_many(peak.job("gate", queue="mail") for _ in range(2))
-
-    with LiveQueue(peak.url, "mail") as queue:
-        queue.take_wake_token()
-        async with peak.worker("mail", slots=1):
-            await eventually(lambda: peak.starts)
-
-            await eventually(queue.take_wake_token, within_s=10)
 
 
 @pytest.mark.slow
@@ -281,6 +264,16 @@ async def test_workers_share_the_running_limit(peak):
             shares = await peak.shares(400, by="worker")
 
     assert min(shares[0], shares[1]) > 0.35
+
+
+@pytest.mark.slow
+async def test_follow_ups_for_another_queue_keep_up(peak):
+    await peak.client.enqueue_many(peak.job("fan out", {"queue": "other"}, queue="mail") for _ in range(150))
+
+    async with peak.worker("mail", slots=1):
+        await eventually(lambda: len(peak.starts) >= 120, within_s=120)
+
+        assert (await peak.client.queue("other")).counts["ready"] > 0.6 * 120 * FAN_OUT
 
 
 @pytest.mark.slow

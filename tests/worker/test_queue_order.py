@@ -110,3 +110,17 @@ def test_an_empty_queue_saves_up_no_share() -> None:
         order.claim(queue)
 
     assert 10 <= turns["b"] <= 21
+
+
+@pytest.mark.parametrize("text", ["a,b", "a=1000,b=1"])
+def test_no_queue_waits_for_one_whose_calls_fail(text: str) -> None:
+    order = ClaimOrder(parse_queues(text), "a", "b")
+    order.claim("b", has_more=False)
+
+    order.slots.cancel_reservation("a", order.slots.reserve("a"))
+    order.slots.expect_work_everywhere()
+    assert order.next() == "b"
+
+    order.claim("b", has_more=False)
+    order.claim("a")
+    assert order.next() == "a"

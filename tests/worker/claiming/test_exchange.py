@@ -222,6 +222,14 @@ async def test_a_rate_limited_queue_is_asked_again_after_its_wait(make_harness: 
     assert len(harness.store.calls) == 2
 
 
+async def test_a_full_worker_wakes_the_others_when_the_rate_allows_the_next_job(make_harness) -> None:
+    harness = make_harness(exchanged(claimed(), claimed(), wait_ms=5), exchanged(more=True))
+
+    await eventually(lambda: len(harness.store.calls) == 2)
+
+    assert harness.store.arguments(1)["want"] == 0  # Redis then puts a wake token
+
+
 async def test_a_second_rate_limit_reply_replaces_the_timer(make_harness: Callable[..., ClaimHarness]) -> None:
     harness = make_harness(exchanged(claimed(), wait_ms=60_000), exchanged(states=COMPLETED, wait_ms=5), exchanged())
     await eventually(lambda: harness.started)

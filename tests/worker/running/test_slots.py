@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
@@ -12,7 +13,7 @@ from leaseforge_worker.queue_order import QueueSelection
 from leaseforge_worker.running import slots as slots_module
 from leaseforge_worker.running.slots import Slots
 from tests.support.waiting import eventually
-from tests.worker.builders import Clock, ManualAttempts, claimed_job
+from tests.worker.builders import Clock, ManualAttempts, claimed, claimed_job
 
 
 class SlotsHarness:
@@ -125,6 +126,32 @@ async def test_jobs_with_a_key_limit_are_not_claimed_ahead(harness: SlotsHarness
 
     harness.claim(1)
     assert harness.room() == 2 * 10
+
+
+@pytest.mark.parametrize(("spare", "ahead"), [(None, 20), (1000, 20), (20, 8), (4, 0), (0, 0)])
+async def test_jobs_claimed_ahead_leave_room_under_the_running_limit(
+    harness: SlotsHarness, spare: int | None, ahead: int
+) -> None:
+    harness.prove_fast()
+    harness.slots.admit("default", [], reserved=0, has_more=True, spare=spare)
+
+    assert sum(iter(lambda: harness.slots.reserve("default"), 0)) == 2 + ahead
+
+
+@pytest.mark.parametrize(("handler_s", "first", "later"), [(0.0001, 400, 400), (0.0099, 80, 8)])
+def test_later_queue_in_strict_order_claims_few_slow_jobs_ahead(handler_s: float, first: int, later: int) -> None:
+    rooms = []
+    for queue in "ab":
+        clock = Clock()
+        slots = Slots(count=16, batch_size=200, selection=QueueSelection(("a", "b")), claimed_jobs=ClaimedJobs())
+        slots.add_queue(queue, asyncio.Event())
+        job = claimed_job(clock, claimed(queue=queue))
+        job.started_at, job.ended_at = clock(), clock() + handler_s
+        for _ in range(300):
+            slots.free(job)
+        rooms.append(sum(iter(partial(slots.reserve, queue), 0)) - 16)
+
+    assert rooms == [first, later]
 
 
 async def test_slow_settling_stops_claiming(harness: SlotsHarness) -> None:

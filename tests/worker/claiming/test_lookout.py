@@ -1,0 +1,115 @@
+"""When a busy worker looks for wake tokens, and for which queues."""
+
+import asyncio
+
+import pytest
+
+from leaseforge.model.errors import StoreUnavailable
+from leaseforge.model.redis_url import parse_redis_url
+from leaseforge_worker.claiming import lookout as lookout_module
+from leaseforge_worker.claiming.lookout import Lookout
+from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
+from leaseforge_worker.queue_order import parse_queues
+from leaseforge_worker.running.slots import Slots
+from leaseforge_worker.runtime.periodic import end_tasks
+from tests.support.waiting import eventually
+from tests.worker.builders import Clock
+
+
+class BusyWorker:
+    """Has work in the queue `b` only. It is its own store: a test puts the answers to its looks."""
+
+    def __init__(self, queues, url):
+        self.address, self.answers = parse_redis_url(url), asyncio.Queue()
+        self.clock, self.looks, self.woken = Clock(), [], []
+        selection = parse_queues(queues)
+        self.slots = Slots(count=2, batch_size=10, selection=selection, claimed_jobs=ClaimedJobs())
+        for queue in selection.names:
+            self.slots.add_queue(queue, asyncio.Event())
+            self.slots.admit(queue, [], reserved=0, has_more=queue == "b")
+        self.lookout = Lookout(store=self, slots=self.slots, wake=self.woken.append, clock=self.clock)
+
+    async def take_wake_tokens(self, queues):
+        self.looks.append(queues)
+        if isinstance(answer := await self.answers.get(), Exception):
+            raise answer
+        return answer
+
+
+@pytest.fixture
+async def busy():
+    tasks = []
+
+    def start(queues="a,b,c", url="redis://127.0.0.1"):
+        worker = BusyWorker(queues, url)
+        tasks.append(asyncio.create_task(worker.lookout.run()))
+        return worker
+
+    yield start
+    await end_tasks(tasks)
+
+
+@pytest.mark.parametrize(("queues", "looks"), [("a,b,c", [["a"]]), ("a=1,b=1,c=1", [["a", "c"]]), ("b,a", [])])
+async def test_claim_looks_at_the_queues_that_could_come_first(busy, queues, looks):
+    worker = busy(queues)
+    worker.answers.put_nowait([])
+
+    await worker.lookout.look("b")
+
+    assert worker.looks == looks
+
+
+@pytest.mark.parametrize(
+    ("url", "age_s", "is_due"),
+    [
+        ("redis://127.0.0.1", 0.019, False),
+        ("redis://127.0.0.1", 0.021, True),
+        ("cluster://127.0.0.1", 0.099, False),
+        ("cluster://127.0.0.1", 0.101, True),
+    ],
+)
+async def test_queues_that_were_just_seen_need_no_look(busy, url, age_s, is_due):
+    rivals = [f"a{number}" for number in range(50)]
+    worker = busy(",".join([*rivals, "b"]), url)
+    worker.lookout.note_seen(*rivals)
+    worker.clock.now += age_s
+
+    assert worker.lookout.start("b") is is_due
+
+
+async def test_queue_in_a_wait_needs_no_look_unless_the_wait_has_just_begun(busy):
+    worker = busy()
+    with worker.lookout.watching(["a"]):
+        assert worker.lookout.start("b")
+        worker.clock.now += 1
+        assert not worker.lookout.start("b")
+
+
+async def test_full_worker_takes_no_token(busy):
+    worker = busy()
+    worker.slots.reserve("b")
+
+    assert not worker.lookout.start("b")
+
+
+@pytest.mark.parametrize(("answer", "woken"), [(["c"], ["c"]), (StoreUnavailable("reply lost"), ["a", "c"])])
+async def test_each_token_that_may_have_been_taken_wakes_its_queue(busy, answer, woken):
+    worker = busy("a=1,b=1,c=1")
+    worker.answers.put_nowait(answer)
+
+    await worker.lookout.look("b")
+
+    assert worker.woken == woken
+
+
+async def test_claims_go_on_beside_a_look_that_hangs(busy, monkeypatch):
+    monkeypatch.setattr(lookout_module, "PATIENCE_S", 0.001)
+    worker = busy()
+
+    for _ in range(3):
+        await worker.lookout.look("b")
+        worker.clock.now += 1
+    worker.answers.put_nowait(["a"])
+
+    await eventually(lambda: worker.woken == ["a"])
+    assert worker.looks == [["a"]]

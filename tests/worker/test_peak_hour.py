@@ -131,7 +131,7 @@ WAYS = {
     "keys": ("mail", [{"key": "acme"}], {}, {}),
     "keys beside jobs without one": ("mail", [{}], {}, {}),
     "limited floods fill the slots": ("mail", [{"key": f"flood {n}", "key_limit": 2} for n in range(2)], {}, {}),
-    "a limited flood uses the rate": ("mail", [{"key": "flood", "key_limit": 3}], {"rate": 200}, {}),
+    "a limited flood uses the rate": ("mail", [{"key": "flood", "key_limit": 3}], {"rate": 50, "burst": 1}, {}),
 }
 
 

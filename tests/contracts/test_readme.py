@@ -1,6 +1,7 @@
 """The README's lines work when they are pasted, and its links lead somewhere."""
 
 import json
+import os
 import re
 import runpy
 import signal
@@ -13,7 +14,7 @@ from types import ModuleType
 import pytest
 
 import leaseforge
-from leaseforge import Worker
+from leaseforge import Client, Worker
 from leaseforge.client.default import redirect_to
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.features.workers.queries import list_workers
@@ -77,6 +78,24 @@ def test_the_first_task_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, re
         runpy.run_path(str(file), run_name="__main__")
 
     assert "sent to ada@example.com" in capsys.readouterr().out.splitlines()
+
+
+@pytest.mark.system
+def test_the_http_example_enqueues_reads_and_pauses(api_server, tmp_path: Path) -> None:
+    find_program("curl")
+    [script] = (block for block in blocks(README, "sh") if "curl" in block)
+    (tmp_path / "mail.py").write_text(blocks(README, "python")[0])
+    with api_server.process.client(api_server.admin) as http:
+        token = http.post("/api/tokens", json={"name": "readme", "role": "operator"}).json()["token"]
+    command = ["sh", "-euc", script.replace("http://127.0.0.1:8080", api_server.process.url)]
+
+    output = subprocess.check_output(command, env={"PATH": os.environ["PATH"], "TOKEN": token}, text=True, timeout=60)
+
+    job, paused, resumed = map(json.loads, output.splitlines())
+    assert (job["queue"], paused["name"], paused["paused"], resumed["paused"]) == ("mail", "mail", True, False)
+    welcome = runpy.run_path(str(tmp_path / "mail.py"))["welcome"]
+    with Worker([welcome], redis_url=api_server.redis_url), Client(api_server.redis_url) as client:
+        assert client.result(job["id"], timeout=60) == "sent to ada@example.com"
 
 
 def test_the_first_workflow_runs(monkeypatch: pytest.MonkeyPatch, redis_url: str, capsys) -> None:

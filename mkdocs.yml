@@ -6,7 +6,7 @@ extra_css: [site.css]
 exclude_docs: |
   *.py
   __pycache__/
-# The single pages have moved. They stay because releases print their addresses.
+# The first four pages have moved. They stay because releases print their addresses.
 not_in_nav: |
   /alerts.md
   /api.md
@@ -14,6 +14,7 @@ not_in_nav: |
   /metrics.md
   /repository/
   /runbook/
+  /upgrading-earlier.md
 validation:
   omitted_files: warn
   unrecognized_links: warn
@@ -93,7 +94,6 @@ nav:
       - operations/security.md
       - operations/backup.md
       - upgrading.md
-      - upgrading-earlier.md
       - runbook.md
   - Reference:
       - Python API:

@@ -179,3 +179,13 @@ def test_this_release_has_notes_and_a_layout_version() -> None:
     assert f"\n## [{release}]" in read("CHANGELOG.md")
     layouts = dict(re.findall(r"^\| (\S+) \| (\d+) \|$", read("docs/upgrading.md"), re.MULTILINE))
     assert layouts[release.lower()] == str(LAYOUT_VERSION)
+
+
+def test_the_index_links_every_guide_and_every_page_on_operations() -> None:
+    pages = [path.relative_to(ROOT / "docs") for path in PAGES if path.parent.name in ("guides", "operations")]
+
+    assert [page for page in pages if f"]({page})" not in read("docs/README.md")] == []
+
+
+def test_only_the_upgrade_page_links_the_upgrade_from_before_1_0_0() -> None:
+    assert [page.name for page in PAGES if "upgrading-earlier.md" in read(page)] == ["upgrading.md"]

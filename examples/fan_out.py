@@ -1,4 +1,4 @@
-"""A job that enqueues many others: `leaseforge worker fan_out --queues reports,mail`."""
+"""A job that enqueues many others: `leaseforge worker fan_out --queues reports=1,mail=1`."""
 
 from leaseforge import current_context, task
 

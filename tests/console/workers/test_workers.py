@@ -255,6 +255,13 @@ async def test_list_names_the_queues_without_a_worker(viewer: Visitor, store: St
     assert "No worker runs invoices. 1 job is waiting. Start a worker with --queues invoices" in text
 
 
+async def test_advice_for_several_queues_gives_them_equal_weights(viewer: Visitor, store: Store) -> None:
+    for queue in ("invoices", "invoices", "mail"):
+        await store.run(enqueue_job(new_job("echo", queue=queue)))
+
+    assert "Start a worker with --queues invoices=1,mail=1" in await viewer.text("/console/workers")
+
+
 async def test_job_that_ended_since_the_last_heartbeat_is_not_listed(viewer: Visitor, store: Store) -> None:
     await store.run(
         register_worker(

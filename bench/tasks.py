@@ -1,5 +1,6 @@
 """Minimal tasks for the benchmarks."""
 
+import asyncio
 import time
 from contextlib import closing
 from http import HTTPStatus
@@ -11,6 +12,12 @@ from leaseforge import Context, Retry, task
 @task
 async def nothing(_ctx: Context, payload: dict[str, int]) -> None:
     """Does nothing."""
+
+
+@task
+async def waits(_ctx: Context, payload: dict[str, int]) -> None:
+    """Waits 10 ms."""
+    await asyncio.sleep(0.01)
 
 
 @task

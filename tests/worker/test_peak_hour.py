@@ -148,6 +148,7 @@ async def test_few_jobs_of_a_backlog_overtake_a_job_that_becomes_ready(peak, sub
         if "key_limit" in flood:
             with LiveQueue(peak.url, "mail") as queue:  # a worker with free slots has held the flood
                 queue.claim(200, lease_ms=100)
+            await peak.fill(1, queue="mail", **flood)  # the turn is now past all held jobs
     await peak.client.set_limits("mail", **{"rate": None} | limits)
 
     async def count(event, own_queue):

@@ -100,7 +100,7 @@ async def test_jobs_run_in_order(store, redis_url, processes, ledger, tmp_path_f
     assert [key for key, noted in by_key.items() if noted != sorted(noted)] == []
     assert {line.job for line in ledger.noted("end")} == numbers.keys()
     assert proxy.lost > 0
-    assert max(most_sweeps.values()) <= 1
+    assert max(most_sweeps.values()) <= 2  # the token of a sweep can be lost again before it is seen
     with raw_client(redis_url) as client:
         states = Counter(job["state"] for queue in QUEUES for job in audit_all(client, queue).records.values())
     assert states == {"completed": len(jobs)}

@@ -35,7 +35,12 @@ class Scenario:
 
     def claim(self) -> None:
         want = self.random.randint(1, 6)
-        claimed = self.line.claim(want)
+        claimed: list[Claim] = []
+        for _ in range(3):  # like a worker, it claims again while it has room and more jobs are ready
+            answer = self.line.exchange(want - len(claimed))
+            claimed += answer.claimed
+            if len(claimed) == want or not answer.more:
+                break
         self.running += claimed
         used = Counter(self.keys[job.id] for job in self.running)
         assert all(used[key] <= self.limit(key) for key in (self.keys[job.id] for job in claimed))

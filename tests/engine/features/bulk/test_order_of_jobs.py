@@ -1,7 +1,10 @@
 """A bulk operation removes from the back and returns from the front, so that it can stop at any point."""
 
+from dataclasses import replace
+
 import pytest
 
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.job_actions import reprioritise_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
@@ -10,10 +13,11 @@ from leaseforge.model.jobs import JobState
 from leaseforge.model.validation import new_job
 from tests.engine.core.transitions.test_order import ORDERED, run_all
 from tests.engine.features.bulk.test_collecting import bring
+from tests.support import eventually_sync
 from tests.support.audit import audit_all
 from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue
-from tests.support.steps import start, start_children
+from tests.support.steps import HOUR_MS, start, start_children
 
 
 @pytest.fixture
@@ -87,8 +91,105 @@ def test_removal_takes_waiting_parents_first_and_running_jobs_last(live_queue, r
 
     operation = runner.collect(runner.create("cancel"))
 
-    assert runner.chosen(operation) == [parent.id, child, grandchild, *line[::-1], running.id]
+    assert runner.chosen(operation) == [parent.id, *line[::-1], child, grandchild, running.id]
     assert operation.counts.awaited == 2
+
+
+def remove_one_by_one(runner, action, *queues):
+    """Returns the jobs that a worker starts between two removals."""
+    operation, woken = begin(runner, action, q="-state:completed"), []
+    while runner.act(operation, limit=1) == "ok":
+        for queue in queues:
+            queue.run(forward_follow_ups(queue.name))
+        for queue in queues:
+            queue.sweep()
+            woken += queue.claim(10)
+    return woken
+
+
+def wait_a_moment(queue):
+    """Later jobs are younger."""
+    now_ms = queue.now_ms()
+    eventually_sync(lambda: queue.now_ms() > now_ms)
+
+
+def start_parent(queue, parent, child_queue):
+    """Suspends `parent` for one child, and returns the claimed child."""
+    wait_a_moment(queue)
+    start_children(queue, parent, [child_queue.name])
+    queue.run(forward_follow_ups(queue.name))
+    return child_queue.claim_one()
+
+
+@pytest.mark.parametrize("action", ["cancel", "delete"])
+@pytest.mark.parametrize("ordered", [ORDERED, {}], ids=["ordered", "unordered"])
+@pytest.mark.parametrize("path", ["aa", "ab", "ba", "baa", "abab", "babab", "bbaab"])
+def test_removal_wakes_no_parent_in_any_queue(live_queue, other, runner, action, ordered, path):
+    first, *rest = queues = [{"a": live_queue, "b": other}[name] for name in path]
+    job = start(first, **ordered)
+    for queue, child_queue in zip(queues, rest, strict=False):
+        job = start_parent(queue, job, child_queue)
+    queues[-1].settle(job, Outcome.SNOOZE, delay_ms=HOUR_MS)
+    if ordered:
+        first.add_many(2, **ordered)
+
+    assert remove_one_by_one(runner, action, live_queue, other) == []
+
+
+@pytest.mark.parametrize("action", ["cancel", "delete"])
+def test_removal_of_members_that_are_ordered_parents_does_not_end_their_batch(live_queue, other, runner, action):
+    members = [new_job("member", queue=live_queue.name, **ORDERED) for _ in range(2)]
+    live_queue.run(create_batch(members, then=new_job("then", queue=other.name)))
+    child = start_parent(live_queue, live_queue.claim_one(), other)
+    other.settle(child, Outcome.SNOOZE, delay_ms=HOUR_MS)
+
+    assert remove_one_by_one(runner, action, live_queue, other) == []
+
+
+def test_removal_takes_a_batch_before_the_batch_in_it(live_queue, other, runner):
+    outer = other.run(create_batch([new_job("member", queue=other.name)], then=new_job("then", queue=other.name)))
+    wait_a_moment(other)
+    then = replace(new_job("then", queue=live_queue.name), batch=outer.id, batch_queue=other.name)
+    live_queue.run(create_batch([new_job("member", queue=live_queue.name, delay_ms=HOUR_MS)], then=then))
+    other.settle(other.claim_one(), Outcome.COMPLETE)
+
+    assert remove_one_by_one(runner, "cancel", live_queue, other) == []
+
+
+def test_removal_takes_queued_runs_of_a_schedule_before_the_one_that_they_wait_for(live_queue, runner):
+    runs = live_queue.add_many(3, key="schedule:sync", key_limit=1)
+    for job_id in runs:
+        live_queue.raw.hset(live_queue.record_key(job_id), "schedule", "sync")
+    child = start_parent(live_queue, live_queue.claim_one(), live_queue)
+    live_queue.settle(child, Outcome.SNOOZE, delay_ms=HOUR_MS)
+
+    assert remove_one_by_one(runner, "delete", live_queue) == []
+
+
+def test_running_jobs_of_all_queues_are_cancelled_last(live_queue, other, runner):
+    running, waiting = start(live_queue), other.add()
+    operation = begin(runner, "cancel", q="queue:line queue:other")
+
+    runner.act(operation)
+
+    assert (other.state(waiting), live_queue.field(running.id, "cancel_requested")) == ("cancelled", None)
+
+
+@pytest.mark.parametrize("action", ["retry", "requeue"])
+def test_final_job_of_a_batch_is_retried_after_members_in_all_queues(live_queue, other, runner, action):
+    members = [new_job("member", queue=other.name) for _ in range(8)]
+    then = live_queue.run(create_batch(members, then=new_job("then", queue=live_queue.name)))
+    for member in members:
+        other.kill(member.id)
+    other.run(forward_follow_ups(other.name))
+    live_queue.sweep()
+    live_queue.kill(then.id)
+    operation = begin(runner, action, q="state:dead")
+
+    while live_queue.state(then.id) == "dead":
+        assert runner.act(operation, limit=3) == "ok"
+
+    assert len(other.ready()) == 8
 
 
 @pytest.mark.parametrize("action", ["cancel", "delete"])
@@ -160,3 +261,16 @@ def test_server_of_an_earlier_release_cannot_finish_a_count_that_sorts(live_queu
     runner.step(operation)
 
     assert int(live_queue.raw.hget(live_queue.key(f"bulk:{operation.id}"), "source")) < 0
+
+
+def test_count_of_a_removal_that_1_2_0_has_begun_to_sort_starts_again(live_queue, runner):
+    ids = live_queue.add_many(150, **ORDERED)
+    operation = runner.create("delete")
+    runner.step(operation)
+    progress = live_queue.key(f"bulk:{operation.id}")
+    live_queue.raw.hset(progress, "source", -1)
+    live_queue.raw.zadd(f"{progress}:sorted", {f"any line{0:016}{ids[0]} 1.1": 0})
+
+    counted = runner.collect(operation)
+
+    assert (runner.chosen(operation), counted.counts.ordered) == (ids[::-1], 150)

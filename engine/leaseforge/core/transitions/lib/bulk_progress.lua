@@ -2,7 +2,7 @@
 --
 -- It is a hash with term, halted, step, source, stage, score, member, collected, found, searched, at, done, changed,
 -- changed:<reason>, gone, failed:<kind>, well, again, fault, type, trial, trial:<group>, errors, error:<group>, first,
--- ordered, awaited, running, reads_left and delayed.
+-- finals, roots, nested, last, next_created, ordered, awaited, running, reads_left and delayed.
 -- It is a key of the queue, so that one script can change it together with the queue's jobs.
 
 -- The reply of these scripts: a result code and the current progress.

@@ -10,7 +10,7 @@ from leaseforge.model.retry_policy import Retry, revision_of
 from leaseforge.model.steps import StepKind
 from tests.engine.core.transitions.test_order import ORDERED, run_all
 from tests.support.audit import audit_all
-from tests.support.steps import save, start, steps_of, suspend
+from tests.support.steps import finish_part, save, start, steps_of, suspend
 
 
 @pytest.fixture
@@ -108,3 +108,34 @@ async def test_bad_input_changes_nothing(client, live_queue):
             await client.edit(job_id, 2, old_payload={})
         with pytest.raises(JobNotFound):
             await client.edit("00000000-0000-4000-8000-000000000000", 2)
+
+
+@pytest.mark.parametrize(
+    ("end_attempt", "is_edited"),
+    [
+        (lambda queue, job: queue.settle(job, Outcome.FAIL, error_kind="bad_payload"), True),
+        (lambda queue, job: queue.settle(job, Outcome.FAIL, error_kind="unknown_type"), True),
+        (lambda queue, job: queue.settle(job, Outcome.RELEASE), True),
+        (lambda queue, job: queue.settle(job, Outcome.CRASH), True),
+        (lambda queue, job: queue.settle(job, Outcome.FAIL, error_kind="KeyError"), False),
+        (lambda queue, job: queue.settle(job, Outcome.SNOOZE), False),
+        (lambda queue, job: suspend(queue, job, StepKind.SLEEP, duration_ms=0), False),
+        (finish_part, False),
+    ],
+)
+async def test_ordered_job_counts_as_edited_until_an_attempt_accepts_the_payload(
+    client, live_queue, end_attempt, is_edited
+):
+    await client.edit(fail(live_queue, start(live_queue, **ORDERED)), 2)
+    job = live_queue.claim_one()
+
+    end_attempt(live_queue, job)
+
+    live_queue.sweep()
+    assert (job.is_edited, live_queue.claim_one().is_edited) == (True, is_edited)
+
+
+async def test_unordered_job_never_counts_as_edited(client, live_queue):
+    await client.edit(fail(live_queue, start(live_queue)), 2)
+
+    assert not live_queue.claim_one().is_edited

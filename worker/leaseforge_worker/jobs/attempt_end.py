@@ -183,7 +183,8 @@ def _failed(job: ClaimedJob, policy: RetryPolicy, failure: Failure, release: str
         traceback=failure.trace,
         max_attempts=failure.attempt_limit(policy.max_attempts),
         delay_ms=policy.retry_delay_ms(claim.failures + 1) if failure.delay_ms is None else failure.delay_ms,
-        permanent=failure.permanent,
+        # A typo in an edit must not free the key that the edit was to mend.
+        permanent="" if claim.is_edited and failure.rejects_payload else failure.permanent,
         timed_out=failure.timed_out,
         frame=failure.frame,
         release=release,

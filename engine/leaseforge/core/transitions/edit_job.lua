@@ -2,6 +2,7 @@
 --
 -- An operator mends a job that waits for a retry, and it runs at once. A ready or held job waits for one if it has
 -- failed. The job keeps its place in its line, its failures, its steps and its expiry.
+-- An ordered job is marked as `edited` until an attempt accepts the payload, so that a typo does not free its key.
 --
 -- It is refused if its payload is no longer the one that the operator has seen, for example after a `Continue`.
 -- `rev` cannot show that: it rises with each retry.
@@ -41,5 +42,8 @@ local function edit_job(K, A)
     reply = promote_job(K, { id, action_id })
   end
   edit_payload(id, A[4], A[5])
+  if job.order then
+    redis.call('HSET', record_key(id), 'edited', '1')
+  end
   return reply
 end

@@ -47,6 +47,10 @@ local function replay(K, id, action_id, may_replay, from_step, payload, search)
   for _, name in ipairs(FIELDS_OF_LAST_RUN) do
     fields[name] = false
   end
+  if payload or from == 'completed' then
+    -- See edit_job.lua.
+    fields.edited = payload and job.order and '1' or false
+  end
   if job.steps then
     rewind_steps(job, first_step and first_step.n, fields)
   end

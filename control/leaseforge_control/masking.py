@@ -2,10 +2,13 @@
 
 import base64
 import json
+from collections import Counter
+from collections.abc import Iterator
 from typing import Any
 
 import msgspec
 
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.redaction import MASK, is_secret, redacted_text
 from leaseforge_control.exact_json import decode_exactly
 
@@ -64,6 +67,42 @@ def masked_text(content: bytes, content_type: str) -> str:
         return base64.b64decode(shown(content, content_type).base64 or "").decode()
     except UnicodeDecodeError:
         return ""
+
+
+def check_no_copied_mask(payload: bytes, stored: bytes | None, content_type: str) -> None:
+    """Raises BadInput if `payload` has a mask where we mask a value of `stored`, so that it would replace a secret.
+
+    An edit can move or rename such a member. In other places a mask is ordinary text.
+    """
+    if stored is None:
+        return
+    try:
+        is_copied = _has_copied_mask(payload, stored)
+    except (ValueError, RecursionError):
+        is_copied = payload.count(MASK.encode()) > stored.count(MASK.encode()) and shown(stored, content_type).is_masked
+    if is_copied:
+        raise BadInput([FieldProblem("payload", f"contains {MASK}: send the real value")])
+
+
+def _has_copied_mask(payload: bytes, stored: bytes) -> bool:
+    added = Counter(_find_masks(decode_exactly(payload))) - Counter(_find_masks(decode_exactly(stored)))
+    if not added:
+        return False
+    masks = {*_find_masks(masked_json(stored)), *_find_masks(masked_json(stored, by_value=True))}
+    renamed = {text for name, text in masks if msgspec.json.encode(name) not in payload}
+    return any((name, text) in masks or text in renamed for name, text in added)
+
+
+def _find_masks(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
+    """Yields each string that contains a mask, with the name of its member."""
+    if isinstance(value, dict):
+        for inner_name, inner in value.items():
+            yield from _find_masks(inner, inner_name)
+    elif isinstance(value, list):
+        for inner in value:
+            yield from _find_masks(inner, name)
+    elif isinstance(value, str) and MASK in value:
+        yield name, value
 
 
 def _text_or_bytes(content: bytes) -> MaskedText:

@@ -20,6 +20,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.jobs.offload import run_sized
+from leaseforge_control.masking import check_no_copied_mask
 from leaseforge_control.reads.reader import Reader, load_job
 
 
@@ -34,14 +35,15 @@ async def retry_job(
 ) -> ResultCode:
     """Makes a dead job ready again with all its attempts, and with a new payload if one is given.
 
-    `from_step`, a number or a name, and all later steps run again. Raises StepNotFound.
+    `from_step`, a number or a name, and all later steps run again. Raises BadInput, StepNotFound.
     """
     job = await authorize_job(context, job_id, queue)
     if from_step is not None:
         context.note(from_step=check_step(from_step, "from_step"))
     if payload is not None:
-        before = (await context.store.run(get_job(job_id, queue=job.queue, with_deleted=True))).payload or b""
-        context.note(payload_changed=payload != before, bytes_before=len(before))
+        await _check_new_payload(
+            context, await context.store.run(get_job(job_id, queue=job.queue, with_deleted=True)), payload
+        )
     plan = job_actions.retry_job(job_id, queue=job.queue, action_id=action_id, payload=payload, from_step=from_step)
     return await _run(context, log_events.JOB_REPLAYED, job_id, plan)
 
@@ -55,7 +57,7 @@ async def edit_job(
     payload: bytes,
     is_seen: Callable[[Job], bool],
 ) -> ResultCode:
-    """Gives a job that waits for a retry a new payload, and runs it now. Raises NotPermitted.
+    """Gives a job that waits for a retry a new payload, and runs it now. Raises BadInput, NotPermitted.
 
     `is_seen` gets the stored job, and says whether the caller's edit started from its payload.
     """
@@ -63,10 +65,16 @@ async def edit_job(
     context.identity.require(Permission.DELAYED_WRITE, job.queue)
     job = await context.store.run(get_job(job_id, queue=job.queue))
     before = job.payload or b""
-    context.note(payload_changed=payload != before, bytes_before=len(before))
+    await _check_new_payload(context, job, payload)
     old_payload = before if await run_sized(len(before), is_seen, job) else None
     plan = edit.edit_job(job_id, queue=job.queue, action_id=action_id, payload=payload, old_payload=old_payload)
     return await _run(context, log_events.JOB_EDITED, job_id, plan)
+
+
+async def _check_new_payload(context: ActionContext, job: Job, payload: bytes) -> None:
+    before = job.payload or b""
+    context.note(payload_changed=payload != before, bytes_before=len(before))
+    await run_sized(len(before) + len(payload), check_no_copied_mask, payload, job.payload, job.content_type)
 
 
 async def requeue_job(
@@ -106,7 +114,7 @@ async def reschedule_job(
     at: datetime | None = None,
     delay: float | None = None,
 ) -> ResultCode:
-    """Holds a waiting job until `at` or for `delay` seconds."""
+    """Makes a waiting job due at `at`, or in `delay` seconds."""
     job = await authorize_job(context, job_id, queue)
     plan = job_actions.reschedule_job(job_id, at=at, delay=delay, queue=job.queue, action_id=action_id)
     context.note(due=at.isoformat() if at else f"in {delay} s")

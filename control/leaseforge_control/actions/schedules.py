@@ -17,7 +17,8 @@ from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.instants import instant_or_none
-from leaseforge_control.masking import is_json
+from leaseforge_control.jobs.offload import run_sized
+from leaseforge_control.masking import check_no_copied_mask, is_json
 
 
 async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Schedule) -> ScheduleInfo:
@@ -29,6 +30,8 @@ async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Sc
     with suppress(ScheduleNotFound, ScriptFault):  # saving repairs an unreadable schedule
         stored = await context.store.run(actions.get_schedule(name, queue=job.queue))
         context.note(payload_changed=stored.job.payload != job.payload)
+        size = len(job.payload) + len(stored.job.payload)
+        await run_sized(size, check_no_copied_mask, job.payload, stored.job.payload, stored.job.content_type)
     if is_json(job.content_type):
         check_json_depth(job.payload, "payload")
     info = await context.store.run(actions.save_schedule(name, job, when))

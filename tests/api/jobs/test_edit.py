@@ -5,6 +5,8 @@ import pytest
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.schedules.actions import get_schedule, save_schedule
+from leaseforge.model.schedule import Schedule
 from leaseforge.model.validation import new_job
 from tests.api.bulk.test_operations import limited
 from tests.api.support import claim_next, settle
@@ -70,3 +72,39 @@ async def test_edit_needs_both_permissions(client, admin, store, job_id, permiss
 
 async def test_retry_still_refuses_a_retrying_job(client, admin, job_id):
     assert (await client.post(f"/api/jobs/{job_id}/retry", json={"payload": 1}, headers=admin)).status_code == 409
+
+
+@pytest.mark.parametrize(
+    ("stored", "sent", "is_refused"),
+    [
+        ('{"n":1,"api_key":"k"}', '{"n":2,"api_key":"[masked]"}', True),
+        ('{"n":1,"api_key":"k"}', '{"n":2,"api_key":"\\u005bmasked]"}', True),
+        ('{"note":"[masked]","api_key":"k"}', '{"note":"[masked]","api_key":"[masked]"}', True),
+        ('[1,{"token":"[masked]"},{"token":"k"}]', '[{"token":"[masked]"},{"token":"[masked]"}]', True),
+        ('{"db":"postgres://ada:pw@db"}', '{"db":"postgres://[masked]@db"}', True),
+        ('{"api_key":"k"}', '{"key":"[masked]"}', True),
+        ('{"api_key":"k"}', '{"api_key":"k","note":"[masked]"}', False),
+        ("password=hunter2", '"password=[masked]"', True),
+        ('{"note":"[masked]","api_key":"k"}', '{"note":"is [masked]","api_key":"new"}', False),
+        ('{"n":1,"api_key":"[masked]"}', '{"n":2,"api_key":"[masked]"}', False),
+    ],
+)
+@pytest.mark.parametrize("path", ["jobs/{}/retry", "dlq/{}/retry", "jobs/{}/edit", "schedules/sync"])
+async def test_mask_does_not_replace_a_secret(client, admin, store, path, stored, sent, is_refused):
+    job, body = new_job("echo", stored.encode()), f'{{"payload":{sent}}}'
+    if "schedules" in path:
+        await store.run(save_schedule("sync", job, Schedule(every=60)))
+        send, body = client.put, f'{{"every_seconds":60,"job":{{"type":"echo","payload":{sent}}}}}'
+    else:
+        await store.run(enqueue_job(job))
+        details = {"delay_ms": 60_000} if "edit" in path else {"max_attempts": 1}
+        await settle(store, await claim_next(store, "default"), Outcome.FAIL, error_kind="KeyError", **details)
+        send = client.post
+
+    answer = await send(
+        f"/api/{path.format(job.id)}", content=body, headers=admin | {"Content-Type": "application/json"}
+    )
+
+    kept = (await store.run(get_schedule("sync"))).job if "schedules" in path else await store.run(get_job(job.id))
+    is_refused |= "edit" in path and "[masked]" not in stored  # it refuses any new mask
+    assert (answer.status_code, kept.payload.decode()) == ((400, stored) if is_refused else (200, sent))

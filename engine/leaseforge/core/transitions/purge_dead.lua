@@ -1,7 +1,7 @@
 -- purge_dead: dead -> deleted
 --
 -- Deletes up to `limit` jobs that died before `before_ms`, oldest first. A job that was retried and died again later
--- stays.
+-- stays, and so does one that was restored since.
 --
 -- keys guard, counts, dead, deleted
 -- ARGV[1] before_ms int Redis time
@@ -9,19 +9,22 @@
 -- ARGV[3] action_id text id of the operator's action, stored as last_op
 -- ARGV[4] user      text the user who deletes, or empty
 -- ARGV[5] erase     int  1: keep nothing
--- returns number of jobs deleted, number of entries removed, number of jobs restorable
+-- ARGV[6] skip      int  number of restored jobs that earlier calls have kept
+-- returns number of jobs deleted, number of entries read, number of jobs restorable, number of restored jobs kept
 -- flags allow-oom
 -- uses queue, deletion
 local function purge_dead(K, A)
   check_sets(K)
-  local entries = redis.call('ZRANGE', K.dead, '-inf', '(' .. A[1], 'BYSCORE', 'LIMIT', 0, tonumber(A[2]))
-  local purged, restorable = 0, 0
+  local entries = redis.call('ZRANGE', K.dead, '-inf', '(' .. A[1], 'BYSCORE', 'LIMIT', A[6], A[2])
+  local purged, restorable, kept = 0, 0, 0
   for _, id in ipairs(entries) do
     local job = load_job(id)
     if job and job.state ~= 'dead' then
       -- The job is in another state, so only this wrong entry is removed, never the job.
       redis.call('ZREM', K.dead, id)
       count('dropped')
+    elseif job and int_or_zero(job.restored_at) >= tonumber(A[1]) then
+      kept = kept + 1
     else
       purged = purged + 1
       if not job then
@@ -35,5 +38,5 @@ local function purge_dead(K, A)
   if purged > 0 then
     count('purged', purged)
   end
-  return { purged, #entries, restorable }
+  return { purged, #entries, restorable, kept }
 end

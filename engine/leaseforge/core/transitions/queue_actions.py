@@ -89,17 +89,19 @@ def purge_call(
     )
 
 
-def purge_dead_call(queue: str, *, before_ms: int, options: DeleteOptions = RESTORABLE) -> Call[tuple[int, int, int]]:
+def purge_dead_call(
+    queue: str, *, before_ms: int, skip: int = 0, options: DeleteOptions = RESTORABLE
+) -> Call[tuple[int, ...]]:
     """Deletes up to 200 jobs that died before `before_ms` (Redis time).
 
-    Returns the number of deleted jobs, of removed entries and of restorable jobs. Some entries may belong to jobs that
-    are not dead.
+    Returns the number of deleted jobs, of entries read, of restorable jobs, and of restored jobs that the next call
+    must `skip`. Some entries may belong to jobs that are not dead.
     """
     return script_call(
         "purge_dead",
         queue,
-        (("before_ms", before_ms), ("limit", limits.CHUNK), *options.args()),
-        lambda raw: (raw[0], raw[1], raw[2]),
+        (("before_ms", before_ms), ("limit", limits.CHUNK), *options.args(), ("skip", skip)),
+        tuple,
     )
 
 
@@ -175,9 +177,11 @@ def purge_queue(queue: str, *, sequence: int, as_of_ms: int, options: DeleteOpti
 def purge_dead_jobs(queue: str, *, before_ms: int, options: DeleteOptions = RESTORABLE) -> Plan[Purged]:
     """Deletes the jobs that died before `before_ms` (Redis time). Safe to repeat. Raises QueueNotFound."""
     yield from get_queue(queue)
-    total = restorable = 0
+    total = restorable = skip = 0
     while True:
-        removed, entries, kept = yield from purge_dead_call(queue, before_ms=before_ms, options=options)
+        call = purge_dead_call(queue, before_ms=before_ms, skip=skip, options=options)
+        removed, entries, kept, restored = yield from call
+        skip += restored
         restorable += kept
         total += removed
         if entries < limits.CHUNK:
@@ -216,11 +220,12 @@ def configure_call(queue: str, changes: Mapping[str, float | None]) -> Call[Limi
 
 
 def _warn_of_effects(queue: str, effects: LimitEffects) -> None:
-    # A busy queue always waits a moment for its next unit. Only a caller that ends such waits again breaks the limit.
-    is_too_early = effects.is_debt or effects.wait_ms >= 1000 or (effects.wait_ms and not is_first(queue, _refilled))
+    # A busy queue always waits for its next unit. Only a caller that ends such waits again breaks the limit.
+    is_too_early = effects.is_debt or (effects.wait_ms and not is_first(queue, _refilled))
     if wait_ms := max(effects.wait_ms if is_too_early else 0, effects.key_wait_ms):
+        effect = "forgave a debt" if effects.is_debt or effects.key_wait_ms else "ended a wait"
         warn(
-            f"Setting the limits of queue {queue} forgave a debt of {wait_ms / 1000:,.1f} s, so its next jobs start "
+            f"Setting the limits of queue {queue} {effect} of {wait_ms / 1000:,.1f} s, so its next jobs start "
             "early. Set a rate once for each deploy, not before each enqueue",
             subject=f"debt of {queue}",
         )

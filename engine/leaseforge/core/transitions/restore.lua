@@ -2,6 +2,7 @@
 --
 -- The job gets its old place: its position in `ready`, its due time or the time of its end. A job that has not ended
 -- takes its unique key again. If another live job holds that key, it stays deleted.
+-- `restored_at` protects it from a purge that was counted while it was deleted.
 --
 -- keys guard, counts, ready, running, scheduled, retrying, completed, cancelled, dead, deleted, groups, wake
 -- ARGV[1] id        text the job
@@ -29,8 +30,9 @@ local function restore(K, A)
   end
   -- The key of a held job may have a free slot by now. The next claim decides.
   local to = job.waits == 'key' and 'ready' or job.was
-  local fields = { last_op = action_id, was = false, due = false, deleted_at = false, deleted_by = false,
-    ready_at = job.ready_at or false, finished_at = job.finished_at or false, waits = to == 'scheduled' and job.waits }
+  local fields = { last_op = action_id, restored_at = NOW_TEXT, was = false, due = false, deleted_at = false,
+    deleted_by = false, ready_at = job.ready_at or false, finished_at = job.finished_at or false,
+    waits = to == 'scheduled' and job.waits }
   if to == 'dead' then
     fields.fp = restore_group(K, job)
   end

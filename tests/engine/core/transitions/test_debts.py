@@ -2,9 +2,11 @@
 
 import pytest
 
+from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions import queue_actions
 from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.model import mistakes
+from leaseforge_control.diagnosis import explain_debt
 from tests.engine.core.transitions.test_costs import UNIT_S, set_rate
 
 
@@ -30,7 +32,7 @@ def warnings(caplog, monkeypatch):
     [
         ("rate", 20, {"rate": 1 / UNIT_S}, True),
         ("rate", 20, {"burst": 5}, True),
-        ("rate", None, {"rate": 1 / UNIT_S}, True),
+        ("rate", None, {"rate": 1 / UNIT_S}, False),
         ("key_rate", 20, {"key_rate": 1 / UNIT_S}, True),
         ("rate", 20, {"rate": None}, False),
         ("rate", 20, {"max_running": 5, "key_rate": 1}, False),
@@ -47,6 +49,17 @@ def test_caller_that_forgives_a_debt_warns(live_queue, warnings, limit, cost, ch
     live_queue.run(configure_queue(live_queue.name, changes))
 
     assert warnings("once for each deploy") == [True] * is_forgiven
+
+
+@pytest.mark.parametrize(("cost", "is_in_debt"), [(20, True), (None, False)])
+def test_wait_for_one_unit_is_no_debt_even_if_other_jobs_have_costs(live_queue, cost, is_in_debt):
+    set_rate(live_queue, "rate")
+    live_queue.add(cost=cost)
+    live_queue.add(cost=20)
+
+    live_queue.claim_one()
+
+    assert bool(explain_debt(live_queue.run(get_queue(live_queue.name)))) is is_in_debt
 
 
 def test_short_wait_of_a_busy_queue_warns_only_if_it_is_ended_again(live_queue, warnings):

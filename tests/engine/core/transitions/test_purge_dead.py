@@ -3,12 +3,14 @@
 import pytest
 
 from leaseforge.core.queries.error_groups import list_error_groups
-from leaseforge.core.transitions.job_actions import retry_job
-from leaseforge.core.transitions.queue_actions import purge_dead_jobs
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.job_actions import delete_job, restore_job, retry_job
+from leaseforge.core.transitions.queue_actions import pause_queue, purge_dead_jobs, purge_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, QueueNotFound
 from leaseforge.model.jobs import JobState
+from tests.support import eventually_sync
 from tests.support.live_queue import LiveQueue
 
 UNTIL_NOW = 2**50
@@ -95,3 +97,26 @@ def test_unknown_queues_are_reported(live_queue: LiveQueue) -> None:
         purge(live_queue)
     with pytest.raises(BadInput):
         live_queue.run(purge_dead_jobs("no where", before_ms=1))
+
+
+@pytest.mark.parametrize("state", ["dead", "ready", "held", "ordered"])
+def test_jobs_that_were_restored_since_the_count_stay(live_queue, state, monkeypatch):
+    fields = {} if state == "ready" else {"key": "acme", "ordered": state == "ordered"}
+    ids = kill(live_queue, 9) if state == "dead" else live_queue.add_many(9, **fields)
+    monkeypatch.setattr(limits, "CHUNK", 3)
+    restored = ids[:4] + ids[5:7]
+    for job_id in restored:
+        live_queue.run(delete_job(job_id))
+    seen = live_queue.run(get_queue(live_queue.name))
+    eventually_sync(lambda: live_queue.now_ms() > seen.as_of_ms)
+    for job_id in restored:
+        live_queue.run(restore_job(job_id, action_id="undo"))
+    if state == "held":
+        live_queue.run(pause_queue(live_queue.name, key="acme"))
+
+    if state == "dead":
+        purge(live_queue, seen.as_of_ms + 1)
+    else:
+        live_queue.run(purge_queue(live_queue.name, sequence=seen.sequence, as_of_ms=seen.as_of_ms))
+
+    assert [job_id for job_id in ids if live_queue.field(job_id, "state") != "deleted"] == restored

@@ -35,6 +35,11 @@ local function wait_for_token(bucket, rate)
   return math.max(0, math.ceil((1 - bucket) * 1000 / rate))
 end
 
+-- Returns whether a queue is in debt: a job has cost more than the bucket had, and the next one waits a second or more.
+local function is_in_debt(bucket, rate)
+  return bucket < 0 and wait_for_token(bucket, rate) >= 1000
+end
+
 -- Returns the ms from the start of a job to the next start of its key. `interval` is the time for one unit.
 local function gap_after(interval, cost)
   return cost and math.min(interval * cost_of(cost), MAX_DEBT_MS) or interval

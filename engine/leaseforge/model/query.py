@@ -19,6 +19,8 @@ _SINGLE_VALUED = frozenset(
 )
 RESERVED_NAMES = _SINGLE_VALUED | RANGE_NAMES | {"tag", "error"}
 """Any other name is a declared field, or the start of a tag such as `order:4711`."""
+ANY_CHILD = "child"
+"""The value of `family:` that stands for the children of all steps."""
 WORD = ""
 """The name of a term that has only a value."""
 
@@ -90,6 +92,11 @@ class Condition:
     def has_substates(self) -> bool:
         """True if it has a value such as `state:signal`."""
         return self.name == "state" and not set(self.values) <= set(JobState)
+
+    @property
+    def has_any_child(self) -> bool:
+        """True if it has the value `family:child`."""
+        return self.name == "family" and ANY_CHILD in self.values
 
     def allows(self, value: str) -> bool:
         """Returns whether a job with this value can meet the condition."""
@@ -349,6 +356,8 @@ def _canonical(name: str, value: str) -> str:
         return f"{kind.lower()}:{step}"
     if name in ("state", "was"):
         return _STATE_LABELS.get(lower, lower)
+    if name == "family" and lower == ANY_CHILD:
+        return lower
     is_id = name in ("id", "batch", "family") and is_job_id(lower)
     return lower if is_id or (name == "group" and re.fullmatch("[0-9a-f]{16}", lower)) else value
 

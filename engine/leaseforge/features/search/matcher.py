@@ -1,10 +1,10 @@
 """Translates a query for `match_job` in lib/job_search.lua."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from leaseforge.model.query import WORD, Condition, JobQuery, state_fields, word_tags
+from leaseforge.model.query import ANY_CHILD, WORD, Condition, JobQuery, state_fields, word_tags
 from leaseforge.model.ranges import RANGE_NAMES, parse_range
 
 _RECORD_FIELDS = {
@@ -32,9 +32,16 @@ def pack_matcher(query: JobQuery, *, now_ms: int, declared: Sequence[str] = (), 
     return msgspec.msgpack.encode({"fields": sorted(fields), "conditions": tests})
 
 
+def _field_choices(condition: Condition) -> list[Mapping[str, str | bool]]:
+    """The fields of the record for each value, if the values test different fields. True stands for any value."""
+    if condition.has_any_child:
+        return [{"reply_as": True} if value == ANY_CHILD else {"root": value} for value in condition.values]
+    return [state_fields(value) for value in condition.values] if condition.has_substates else []
+
+
 def _fields(condition: Condition) -> tuple[str, ...]:
-    if condition.has_substates:
-        return tuple(field for value in condition.values for field in state_fields(value))
+    if choices := _field_choices(condition):
+        return tuple(field for fields in choices for field in fields)
     return _RECORD_FIELDS.get(condition.name, (condition.name,))
 
 
@@ -43,8 +50,8 @@ def _translate(condition: Condition, now_ms: int, declared: Sequence[str]) -> di
     values: object
     if name in RANGE_NAMES:
         test, values = "range", [parse_range(name, value, now_ms=now_ms) for value in condition.values]
-    elif condition.has_substates:
-        test, values = "fields", [state_fields(value) for value in condition.values]
+    elif choices := _field_choices(condition):
+        test, values = "fields", choices
     elif name == "error":
         # Lua changes the case of A to Z only, and so does `bytes.lower`.
         test, values = "error", [value.encode().lower().decode() for value in condition.values]

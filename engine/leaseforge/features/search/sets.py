@@ -111,7 +111,7 @@ def select_queues(query: JobQuery) -> Plan[list[str]]:
 
 def index_names(condition: Condition, fields: Iterable[str] = ()) -> tuple[str, ...]:
     """The sets that together hold the jobs of a condition; none if it has no index. `fields` are the declared ones."""
-    if condition.is_negated:
+    if condition.is_negated or condition.has_any_child:
         return ()
     if condition.name == "id":
         return tuple(f"job:{value}" for value in condition.values)

@@ -77,9 +77,10 @@ local function error_text(job)
   return string.lower((job.error_kind and job.error_kind .. ': ' or '') .. message .. '\n' .. (job.reason or ''))
 end
 
+-- The value `true` stands for any value.
 local function has_fields(job, fields)
   for name, value in pairs(fields) do
-    if job[name] ~= value then
+    if job[name] ~= value and not (value == true and job[name]) then
       return false
     end
   end

@@ -5,6 +5,7 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct, structs
 
+from leaseforge.features.bulk.effects import describe_effects
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation, BulkPace, BulkRequest, BulkState
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
@@ -96,6 +97,7 @@ class BulkOperationResponse(Struct, frozen=True):
     more jobs match than the limit of 1,000,000. `error` is the reason why it failed or stopped. `groups` are the
     error groups that were selected in the console. If there are any, only their jobs match. `changed_by_reason`
     divides `counts.skipped.changed`. `running_left_out` jobs matched, but the action cannot change a running job.
+    `warnings` say in words what else the action touches. Read them before you run it.
     """
 
     id: str
@@ -127,6 +129,7 @@ class BulkOperationResponse(Struct, frozen=True):
     filter: dict[str, Any]
     changed_by_reason: dict[str, int]
     running_left_out: int
+    warnings: list[str]
 
 
 def to_bulk_request(body: BulkOperationRequest, *, created_by: str) -> BulkRequest:
@@ -202,4 +205,5 @@ def operation_response(operation: BulkOperation) -> BulkOperationResponse:
         filter=compat.show_filter(order),
         changed_by_reason=dict(counts.changed_by_reason),
         running_left_out=counts.running,
+        warnings=[f"{title} {text}" for title, text in describe_effects(operation)],
     )

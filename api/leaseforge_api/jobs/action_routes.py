@@ -96,7 +96,7 @@ async def reprioritise(job: NamedDependency[JobAction], data: JSONBody[Repriorit
 
 @post("/{job_id:str}/reschedule", summary="Reschedule a job", **performs(catalog.JOB_RESCHEDULE))
 async def reschedule(job: NamedDependency[JobAction], data: JSONBody[RescheduleRequest]) -> JobResponse:
-    """Holds a ready, scheduled or retrying job until a time. It keeps its attempts."""
+    """Gives a ready, scheduled or retrying job a new due time, earlier or later. It keeps its attempts."""
     return await job.run_and_show("reschedule", partial(reschedule_job, at=data.at, delay=data.delay_seconds))
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from leaseforge.features.bulk.reasons import describe_refusal, describe_running, describe_skips
+from leaseforge.features.bulk.reasons import RUNNING_ADVICE, describe_refusal, describe_running, describe_skips
 from leaseforge_cli.api_client.client import ApiClient, printable
 from leaseforge_cli.api_client.output import confirm, count_of, progress_bar
 from leaseforge_cli.exit_codes import CommandFailed
@@ -30,7 +30,9 @@ def run_bulk_operation(client: ApiClient, request: Mapping[str, Any], *, yes: bo
         return operation
     total = operation["counts"]["total"]
     if running := operation.get("running_left_out"):  # servers before 1.2.0 lack the field
-        click.echo(f"{describe_running(running)}: run the command again later", err=True)
+        click.echo(f"{describe_running(running)}. {RUNNING_ADVICE}", err=True)
+    for warning in operation.get("warnings", ()):  # servers before 1.3.0 lack the field
+        click.echo(printable(f"warning: {warning}"), err=True)
     try:
         confirm(f"{request['action'].capitalize()} {count_of(total, 'job')}?", yes=yes or not total)
     except (CommandFailed, click.Abort):

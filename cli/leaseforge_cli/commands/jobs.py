@@ -220,7 +220,7 @@ def reprioritise(ids: tuple[str, ...], priority: int, reason: str | None) -> int
 @click.option("--delay", type=DELAY, metavar="DURATION", help="time from now, such as 5m; 0 runs the jobs now")
 @reason_option
 def reschedule(ids: tuple[str, ...], at: str | None, delay: float | None, reason: str | None) -> int:
-    """Hold waiting or delayed jobs until a time."""
+    """Give waiting or delayed jobs a new start time, earlier or later."""
     if (at is None) == (delay is None):
         raise click.UsageError("give either --at or --delay")
     return _act(ids, "reschedule", reason, done="is rescheduled", at=at, delay_seconds=delay)

@@ -16,6 +16,7 @@ from leaseforge.core.queries.error_groups import get_error_group
 from leaseforge.core.queries.jobs import Page
 from leaseforge.core.queries.restorable import DeletionPeriod, find_restorable
 from leaseforge.features.bulk.actions import check_request, get_operation, list_operations
+from leaseforge.features.bulk.effects import describe_effects
 from leaseforge.features.bulk.model import (
     REPLAY_ACTIONS,
     RUN_ACTIONS,
@@ -29,6 +30,7 @@ from leaseforge.features.bulk.results import (
     count_last_attempts,
     count_results,
     count_trial_results,
+    find_fast_queues,
     list_examples,
     list_retrying,
 )
@@ -42,7 +44,6 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console import htmx, undo
 from leaseforge_console.bulk import forms, views
-from leaseforge_console.bulk.effects import describe_effects
 from leaseforge_console.bulk.views import OperationView
 from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import Ctx, RequestContext
@@ -67,6 +68,8 @@ COUNT_WAIT_S = 2.5
 DOUBLE_SUBMIT_S = 10
 RESULTS_TTL_S = 5
 MAX_EXAMPLES = 3
+_STOPPING_ACTIONS = (BulkAction.CANCEL, BulkAction.DELETE, BulkAction.MOVE, BulkAction.RESCHEDULE)
+"""Actions that come too late for a job that has run."""
 
 
 async def _load_list(store: Store, _snapshot: Snapshot, tab: str, offset: int) -> Page[BulkOperation]:
@@ -309,6 +312,11 @@ async def _find_warnings(store: Store, operation: BulkOperation, snapshot: Snaps
         if count := await store.run(count_last_attempts(jobs)):
             title = f"{'' if is_complete else 'At least '}{plural(count, 'job is on its', 'jobs are on their')}"
             warnings.append((f"{title} last attempt.", "A job that fails its last attempt is dead."))
+    if operation.order.action in _STOPPING_ACTIONS and operation.counts.ready:
+        served = [queue for queue in operation.queues if snapshot.workers_of(queue)]
+        if fast := await store.run(find_fast_queues(served)):
+            title = f"Jobs start quickly in {fast[0] if len(fast) == 1 else plural(len(fast), 'queue')}."
+            warnings.append((title, "Many can run before this action reaches them. Pause the queue first."))
     paused = [queue.name for queue in snapshot.queues if queue.paused and queue.name in operation.queues]
     if paused and operation.order.action in RUN_ACTIONS:
         title = f"{paused[0]} is paused." if len(paused) == 1 else f"{len(paused):,} queues are paused."

@@ -10,6 +10,7 @@ from litestar.params import FromPath
 from msgspec import Struct, field
 
 from leaseforge.core.queries.jobs import get_job
+from leaseforge.features.bulk.calls import read_mark_call
 from leaseforge.features.bulk.results import count_last_attempts
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.jobs import Job, JobState, ResultCode
@@ -58,6 +59,8 @@ def _plain_routes(verb: str) -> tuple[HTTPRouteHandler, HTTPRouteHandler]:
 
     @post(path, **performs(rule))
     async def submit(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
+        if refusal := await refuse_if_changed(ctx, job_id, data.action_id(verb)):
+            return refusal
         options = {} if verb == "promote" else {"from_step": data.from_step}
         action = act(ctx.action, job_id, action_id=data.action_id(verb), **options)
         return await run_action(ctx, job_id, action, message)
@@ -74,6 +77,8 @@ async def confirm_cancel(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
 @post("/jobs/{job_id:str}/cancel", **performs(catalog.JOB_CANCEL))
 async def cancel_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
     """Cancels a job. Does not stop a running job that the user saw waiting."""
+    if refusal := await refuse_if_changed(ctx, job_id, data.action_id("cancel")):
+        return refusal
     was_waiting = data.state in catalog.WAITING
     states = catalog.WAITING if was_waiting else catalog.JOB_CANCEL.states
     action = actions.cancel_job(ctx.action, job_id, action_id=data.action_id("cancel"), allowed_states=states)
@@ -90,7 +95,7 @@ async def confirm_delete(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
 
 @post("/jobs/{job_id:str}/delete", **performs(catalog.JOB_DELETE))
 async def delete_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
-    """Deletes the job if it is still in the state that was shown. Erases a job that was shown as deleted."""
+    """Deletes the job if it still waits, or is in the state that was shown. Erases a job that was shown as deleted."""
     erase = data.state == JobState.DELETED
     try:
         job = await ctx.reader.get_job(job_id, with_deleted=erase)
@@ -98,13 +103,15 @@ async def delete_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]
         if not data.state:
             raise
         return ctx.redirect(list_or(ctx, f"{HOME}/jobs"), "This job was already deleted.")
-    states = [state for state in JobState if state == data.state]
+    if not job.is_in_journal and (refusal := await refuse_if_changed(ctx, job_id)):
+        return refusal
+    states = catalog.WAITING if data.state in catalog.WAITING else [state for state in JobState if state == data.state]
     try:
         await actions.delete_kept_job(
             ctx.action, ctx.reader, job_id, queue=job.queue, allowed_states=states, erase=erase
         )
     except InvalidTransition as error:
-        return await _conflict(ctx, job_id, error.state)
+        return await _conflict(ctx, job_id, describe_state(error.state))
     return await undo.redirect_after_delete(
         ctx, list_or(ctx, f"{HOME}/jobs?q=queue:{job.queue}+state:{job.state}"), job
     )
@@ -121,8 +128,30 @@ async def confirm_restore(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
 @post("/jobs/{job_id:str}/restore", **performs(catalog.JOB_RESTORE))
 async def restore_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
     """Returns a deleted job to the state that it had."""
+    if refusal := await refuse_if_changed(ctx, job_id, data.action_id("restore")):
+        return refusal
     action = actions.restore_job(ctx.action, job_id, action_id=data.action_id("restore"))
     return await run_action(ctx, job_id, action, "Job restored.")
+
+
+async def read_mark(ctx: RequestContext, job: Job) -> str:
+    """Returns the value for the field `mark` of a dialog."""
+    mark, _ = await ctx.store.run(read_mark_call(job.queue, job.id))
+    return mark
+
+
+async def refuse_if_changed(ctx: RequestContext, job_id: str, action_id: str | None = None) -> Response[Any] | None:
+    """Answers 409 if the job has ended or met another action since the dialog was opened.
+
+    A form without a mark passes, and so does one that has already changed the job as `action_id`.
+    """
+    if not (seen := (await ctx.form()).text("mark")):
+        return None
+    job = await actions.authorize_job(ctx.action, job_id)
+    mark, last_action = await ctx.store.run(read_mark_call(job.queue, job_id))
+    if mark == seen or last_action == action_id:
+        return None
+    return await _conflict(ctx, job_id, f"The job changed while the dialog was open. {describe_state(job.state)}")
 
 
 async def run_action(ctx: RequestContext, job_id: str, action: Awaitable[ResultCode], message: str) -> Response[Any]:
@@ -130,7 +159,7 @@ async def run_action(ctx: RequestContext, job_id: str, action: Awaitable[ResultC
     try:
         result = await action
     except InvalidTransition as error:
-        return await _conflict(ctx, job_id, error.state)
+        return await _conflict(ctx, job_id, describe_state(error.state))
     message = "This was already done." if result is ResultCode.ALREADY_DONE else message
     return ctx.redirect(list_or(ctx, f"{HOME}/jobs/{job_id}"), message)
 
@@ -141,11 +170,11 @@ def list_or(ctx: RequestContext, path: str) -> str:
     return page if page.partition("?")[0] in (f"{HOME}/jobs", f"{HOME}/leases", f"{HOME}/delayed") else path
 
 
-async def _conflict(ctx: RequestContext, job_id: str, state: str) -> Response[Any]:
+async def _conflict(ctx: RequestContext, job_id: str, text: str) -> Response[Any]:
     action_of(ctx.request).refused()
     if htmx.is_htmx(ctx.request):
-        return ctx.console.render_error_toast(describe_state(state), status=409, headers={})
-    return await render_unavailable(ctx, job_id, describe_state(state), status=409)
+        return ctx.console.render_error_toast(text, status=409, headers={})
+    return await render_unavailable(ctx, job_id, text, status=409)
 
 
 async def confirm_action(ctx: RequestContext, job: Job, verb: str, notice: str = "") -> Response[str]:
@@ -157,6 +186,7 @@ async def confirm_action(ctx: RequestContext, job: Job, verb: str, notice: str =
     is_still_running = verb in ("requeue", "retry", "promote") and find_unstopped(job, await ctx.snapshot())
     name = "Retry" if verb == "requeue" else verb.capitalize()
     page = {"job": job, "verb": verb, "notice": notice, "is_still_running": is_still_running}
+    page["mark"] = await read_mark(ctx, job)
     page["effects"] = await ctx.store.run(list_effects(job, verb))
     page["is_last_attempt"] = verb == "promote" and await ctx.store.run(count_last_attempts([job]))
     return await ctx.render_dialog("job_detail/confirm.html", page, PageInfo(f"{name} job", "jobs"))

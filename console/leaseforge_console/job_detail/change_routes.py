@@ -25,6 +25,8 @@ from leaseforge_console.job_detail.action_routes import (
     ActionForm,
     describe_state,
     list_or,
+    read_mark,
+    refuse_if_changed,
     render_unavailable,
     run_action,
 )
@@ -53,6 +55,9 @@ def _routes(action: BulkAction) -> tuple[HTTPRouteHandler, HTTPRouteHandler]:
         form, job = await ctx.form(), await ctx.reader.run(get_job(job_id))
         jobs.authorize_found(ctx.action, job)
         value, action_id = form.text(field).strip(), ActionForm(form.text("operation")).action_id(action)
+        is_moved = action is BulkAction.MOVE and job.queue == value
+        if not is_moved and (refusal := await refuse_if_changed(ctx, job_id, action_id)):
+            return refusal
         try:
             change = read_change(field, value)
             if action is BulkAction.MOVE:
@@ -83,7 +88,13 @@ async def _render(
         return await render_unavailable(ctx, job.id, describe_state(job.state), status=status)
     snapshot = await ctx.snapshot()
     queues = [each.name for each in snapshot.queues if each.name != job.queue and ctx.identity.has_queue(each.name)]
-    page = {"job": job, "verb": action, "field": CHANGE_FIELDS[action], "queues": queues}
+    page = {
+        "job": job,
+        "verb": action,
+        "field": CHANGE_FIELDS[action],
+        "queues": queues,
+        "mark": await read_mark(ctx, job),
+    }
     page |= {"value": "", "error": "", "reason": "", "effects": await ctx.store.run(list_effects(job, action)), **typed}
     return await ctx.render_dialog(
         "job_detail/change.html", page, PageInfo("Change job", "jobs"), snapshot, status=status

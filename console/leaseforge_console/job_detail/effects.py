@@ -3,12 +3,11 @@
 from collections.abc import Iterator
 
 from leaseforge.core.queries.held_keys import LinePlace, get_line_place
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.features.bulk.effects import PAUSE_STAYS, Effect
 from leaseforge.model.jobs import ENDED, Job, JobState
 from leaseforge.store.call import Plan
 from leaseforge_console.filters import plural
-
-Effect = tuple[str, str]
-"""The title and the text of a notice."""
 
 
 def list_effects(job: Job, verb: str) -> Plan[list[Effect]]:
@@ -18,7 +17,10 @@ def list_effects(job: Job, verb: str) -> Plan[list[Effect]]:
     if verb == "restore" and job.deletion and job.deletion.previous_state in ENDED:
         return []
     place = yield from get_line_place(job)
-    return [*(_describe_line(job, verb, place) if job.ordered else ()), *_describe_family(job, verb)]
+    effects = [*(_describe_line(job, verb, place) if job.ordered else ()), *_describe_family(job, verb)]
+    if verb == "move" and job.key and (yield from get_queue(job.queue)).find_pause(job.key):
+        effects.append((f"Its key {job.key} is paused.", PAUSE_STAYS))
+    return effects
 
 
 def describe_followers(job: Job, place: LinePlace) -> str:

@@ -17,7 +17,7 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import Ctx
 from leaseforge_console.forms import MAX_TEXT, FromForm
-from leaseforge_console.job_detail.action_routes import confirm_action, run_action
+from leaseforge_console.job_detail.action_routes import confirm_action, refuse_if_changed, run_action
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases import views
 from leaseforge_console.live import LivePage
@@ -90,6 +90,8 @@ async def confirm_restart(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
 async def restart_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[RestartForm]) -> Response[Any]:
     """Ends the attempt that the user saw, and queues the job again."""
     action_id = f"restart-{data.attempt or uuid.uuid4().hex}"
+    if refusal := await refuse_if_changed(ctx, job_id, action_id):
+        return refusal
     action = actions.restart_job(ctx.action, job_id, action_id=action_id, attempt=data.attempt)
     return await run_action(ctx, job_id, action, "Job restarted.")
 

@@ -19,7 +19,7 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_console import payloads
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.forms import FromForm, by_field
-from leaseforge_console.job_detail.action_routes import describe_state, render_unavailable, run_action
+from leaseforge_console.job_detail.action_routes import describe_state, read_mark, render_unavailable, run_action
 from leaseforge_console.job_detail.effects import list_effects
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases.views import find_unstopped
@@ -123,6 +123,7 @@ async def confirm_retry_from(ctx: Ctx, job_id: FromPath[str], number: FromPath[i
         raise StepNotFound(job_id, number)
     is_still_running = find_unstopped(job, await ctx.snapshot())
     page = {"job": job, "again": again, "kept": len(steps) - len(again), "is_still_running": is_still_running}
+    page["mark"] = await read_mark(ctx, job)
     page["effects"] = await ctx.store.run(list_effects(job, "retry"))
     return await ctx.render_dialog("steps/confirm_retry.html", page, _INFO)
 

@@ -214,9 +214,11 @@ class BulkRunner:
                 await self._save_periodically(active, now)
                 return wait_s
             await asyncio.sleep(active.throttle.wait_s(now))
-            asked_at, chunk = self._clock(), min(active.pace.chunk, active.throttle.chunk, allowed)
-            status, taken = await self._store.run(act_on_jobs(work, queue, term=self._term, limit=chunk))
-            active.pace.record_jobs(taken, asked_at)
+            asked_at, chunk = self._clock(), min(active.throttle.chunk, allowed)
+            plan = act_on_jobs(work, queue, term=self._term, limit=chunk, max_done=active.pace.chunk)
+            status, done = await self._store.run(plan)
+            # Skipped jobs cost no rate. Otherwise a cancel would never catch up with faster workers.
+            active.pace.record_jobs(done, asked_at)
             active.throttle.record_call((answered_at := self._clock()) - asked_at, answered_at)
             if status == NOT_FOUND:
                 await self._save(

@@ -305,7 +305,7 @@ class AsyncClient:
         delay: Seconds | None = None,
         action_id: str | None = None,
     ) -> bool:
-        """Holds a job until `at` or for `delay`. Returns False if it is running, has ended or waits for its batch."""
+        """Makes a job due at `at` or after `delay`. Returns False if it runs, has ended or waits for its batch."""
         return await self.run(plans.reschedule(job, at, delay, action_id))
 
     async def delete(self, job: JobOrId, /, *, erase: bool = False) -> bool:

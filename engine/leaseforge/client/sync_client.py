@@ -258,7 +258,7 @@ class Client:
         delay: Seconds | None = None,
         action_id: str | None = None,
     ) -> bool:
-        """Holds a job until `at` or for `delay`. Returns False if it is running, has ended or waits for its batch."""
+        """Makes a job due at `at` or after `delay`. Returns False if it runs, has ended or waits for its batch."""
         return self.run(plans.reschedule(job, at, delay, action_id))
 
     def delete(self, job: JobOrId, /, *, erase: bool = False) -> bool:

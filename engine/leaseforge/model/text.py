@@ -15,3 +15,8 @@ def truncate(text: str, max_bytes: int, *, keep_end: bool = False) -> str:
 def first_line(message: str) -> str:
     """The first line of a message that is not empty, at most 500 characters."""
     return message.strip()[:500].partition("\n")[0]
+
+
+def plural(count: int, one: str, many: str | None = None) -> str:
+    """`1 job`, `2 jobs`, `12,481 jobs`."""
+    return f"{count:,} {one if count == 1 else many or one + 's'}"

@@ -242,3 +242,17 @@ async def test_an_operation_whose_time_is_no_longer_valid_opens_and_says_so(
     assert "no longer valid: the value in 'created:>2020-01-31T18.30' must be a time" in operation["error"]
     assert await replays(store, ids) == [stage == "running"] * 2
     assert (await client.get("/api/bulk", headers=operator)).json()["items"] == [operation]
+
+
+async def test_skipped_jobs_cost_no_rate(client, store, operator, runner):
+    await store.run(enqueue_jobs([new_job("echo") for _ in range(30)]))
+    made = await ask(client, operator, "cancel", rate_per_second=1)
+    await runner.turn()
+    for _ in range(20):
+        await fail_one(store)
+    await step(client, operator, made, "run")
+
+    await runner.turn()
+
+    counts = (await step(client, operator, made, "pause"))["counts"]
+    assert (counts["skipped"]["changed"], counts["done"]) == (20, 1)

@@ -1,12 +1,15 @@
 """Dead letters from the command line."""
 
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 
+from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.worker import exchange_call
 from leaseforge.features.bulk.actions import list_operations
 from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.api_client import bulk
 from leaseforge_cli.api_client.client import ApiClient
@@ -93,7 +96,8 @@ def test_command_says_which_jobs_it_left_out_and_exits_with_0(run: Run, api_stor
     ended = run("jobs", "bulk", "delete", "queue:cli.left")
 
     assert (ended.code, "1 running job is not included" in ended.err) == (0, True)
-    assert ended.out.endswith("changed 1 of 2 jobs\nskipped 1 job: running at that moment; repeat the action\n")
+    skipped = "skipped 1 job: running at that moment; pause the queue and repeat the action"
+    assert ended.out.endswith(f"changed 1 of 2 jobs\n{skipped}\n")
 
 
 def test_waiting_job_gets_another_priority_time_and_queue(run: Run, api_store: SyncStore) -> None:
@@ -173,3 +177,13 @@ def test_an_invalid_retry_is_rejected(run: Run, arguments: str, code: ExitCode, 
 
     assert failed.code == code
     assert message in failed.err
+
+
+def test_command_warns_before_it_asks(run: Run, api_store: SyncStore) -> None:
+    api_store.run(enqueue_job(new_job("close_account", queue="cli.early", delay_ms=30 * 86_400_000)))
+    at = (datetime.now(UTC) + timedelta(days=1)).isoformat()
+
+    warning, question = run("jobs", "bulk", "reschedule", "queue:cli.early", "--at", at).err.splitlines()[:2]
+
+    assert warning.startswith("warning: 1 job would run earlier than planned.")
+    assert "Reschedule 1 job?" in question

@@ -4,13 +4,24 @@ import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
+from leaseforge.features.bulk import results
+from leaseforge.features.search.find import scan_jobs
+from leaseforge.features.workers.registration import register_worker
+from leaseforge.model.query import parse_query
+from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
-from tests.api.support import claim_job, claim_next, settle
+from leaseforge.store.call import Pause
+from tests.api.support import claim_job, claim_next, settle, worker_report
 from tests.console.bulk.test_operations_pages import _allow_a_slow_machine, prepare, run, text_with  # noqa: F401
 from tests.support import eventually
+from tests.support.bulk_rounds import TOMORROW
+from tests.support.live_queue import LiveQueue
+from tests.support.steps import start, start_children, suspend
+
+DAY_MS = 86_400_000
 
 
 async def add(store, count, **fields):
@@ -31,7 +42,7 @@ async def test_page_gives_the_reason_for_each_job_that_was_left_out(operator, st
     page = await operator.text(path)
     reasons = (
         "Skipped: ended in the meantime 1",
-        "running at that moment; repeat the action 1",
+        "running at that moment; pause the queue and repeat the action 1",
         "cancelled in the meantime 1",
     )
     assert [text for text in ("Deleted 1", "1 running job is not included.", *reasons) if text not in page] == []
@@ -98,3 +109,96 @@ async def test_selection_of_waiting_jobs_stops_no_running_one(operator, store, s
     counts = (await run(operator, store, path)).counts
 
     assert (counts.done, counts.changed_by_reason) == (1, {"left_query": 1})
+
+
+@pytest.fixture
+def queue(redis_url):
+    with LiveQueue(redis_url, "default") as queue:
+        yield queue
+
+
+def kill_family(queue):
+    """Returns a parent that has died of its dead child."""
+    parent = start(queue)
+    queue.kill(*start_children(queue, parent, [queue.name]))
+    queue.sweep()
+    queue.kill(parent.id, permanent="step_failed")
+    return parent.id
+
+
+async def test_retry_warns_of_families_and_a_term_leaves_children_out(operator, queue):
+    parent = kill_family(queue)
+
+    everything = await operator.text(f"{await prepare(operator)}/run")
+    without_children = await operator.text(f"{await prepare(operator, q='state:dead -family:child')}/run")
+
+    assert "1 job is a child of a workflow. Their parents may have gone on without them." in everything
+    assert "add -family:child to the query" in everything
+    assert "1 job has child jobs. Children that did not complete run again" in without_children
+    assert ("is a child" in without_children, "Only this job" in without_children) == (False, False)
+    for query, count in {"family:Child": 1, f"family:child family:{parent}": 1, "-family:child": 1}.items():
+        assert len(queue.run(scan_jobs(parse_query(query), cursor=None, limit=10)).matches) == count
+
+
+@pytest.mark.parametrize(("outcome", "is_warned"), [(Outcome.FAIL, True), (Outcome.COMPLETE, False)])
+async def test_retry_warns_that_a_final_job_does_not_wait_for_its_members(operator, queue, outcome, is_warned):
+    then = queue.run(create_batch([new_job("member")], new_job("then")))
+    queue.settle(queue.claim_one(), outcome, max_attempts=1)
+    queue.sweep()
+    queue.kill(then.id)
+
+    dialog = await operator.text(f"{await prepare(operator)}/run")
+
+    assert ("1 job ends a batch. They are retried last, but do not wait" in dialog) is is_warned
+
+
+async def test_reschedule_counts_the_jobs_that_would_run_earlier(operator, queue):
+    suspend(queue, start(queue), StepKind.SIGNAL, duration_ms=30 * DAY_MS)
+    for delay_ms in (0, 1000, 30 * DAY_MS, 30 * DAY_MS):
+        queue.add(delay_ms=delay_ms)
+
+    path = await prepare(operator, action="reschedule", q="queue:default", at=f"{TOMORROW:%Y-%m-%dT%H:%M}")
+
+    assert "2 jobs would run earlier than planned." in await operator.text(f"{path}/run")
+
+
+async def test_move_warns_of_a_paused_key(operator, queue):
+    queue.run(configure_queue("other", {"max_running": 1}))
+    paused, free = queue.add(key="acme"), queue.add(key="ada")
+    queue.run(pause_queue(queue.name, key="acme"))
+
+    path = await prepare(operator, action="move", q="queue:default", to_queue="other")
+
+    assert "1 job has a paused key. The pause does not apply in the new queue." in await operator.text(f"{path}/run")
+    assert "Its key acme is paused." in await operator.text(f"/console/jobs/{paused}/move")
+    assert "is paused" not in await operator.text(f"/console/jobs/{free}/move")
+
+
+@pytest.mark.parametrize("action", ["retry", "cancel", "reschedule", "move"])
+async def test_plain_jobs_get_no_warning(operator, queue, action):
+    queue.run(configure_queue("other", {"max_running": 1}))
+    queue.kill(queue.add())
+    queue.add()
+    values = {"at": f"{TOMORROW:%Y-%m-%dT%H:%M}", "to_queue": "other"}
+
+    path = await prepare(operator, action=action, q="queue:default", **values)
+
+    dialog = (await operator.get(f"{path}/run", htmx=True)).text.partition(f'action="{path}/run"')[2]
+    assert ("Only this job." in dialog, "notice warn" in dialog) == (True, False)
+
+
+@pytest.mark.parametrize(("starts", "is_advised"), [(5, True), (0, False)])
+async def test_dialog_advises_a_pause_while_jobs_start_quickly(operator, queue, monkeypatch, starts, is_advised):
+    def let_jobs_start(_seconds):
+        queue.claim(starts)
+        return Pause(0)
+
+    queue.add_many(10)
+    queue.run(register_worker(worker_report("one")))
+    monkeypatch.setattr(results, "Pause", let_jobs_start)
+
+    path = await prepare(operator, action="cancel", q="state:ready")
+
+    dialog = await operator.text(f"{path}/run")
+
+    assert ("Jobs start quickly in default." in dialog) is is_advised

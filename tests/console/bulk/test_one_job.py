@@ -5,14 +5,18 @@ import pytest
 from leaseforge.client import plans
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, reprioritise_job, requeue_job
+from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.bulk.actions import list_operations
 from leaseforge.model.validation import new_job
 from leaseforge_console.bulk import routes
-from tests.api.support import claim_job, kill_job
+from tests.api.support import claim_job, claim_next, kill_job, settle
 from tests.console.browsing import hidden_fields, words
 from tests.console.bulk.test_operations_pages import prepare
 from tests.support.bulk_rounds import TOMORROW
+from tests.support.live_queue import LiveQueue
+from tests.support.steps import finish_part
 
 
 @pytest.fixture(autouse=True)
@@ -155,3 +159,48 @@ async def test_job_that_is_cancelled_after_its_attempt_says_so_and_cannot_restar
     assert ("will not run again" in page, "Cancel…" in page, "Restart job" in page) == (True, True, False)
     assert "Cancellation requested" in await operator.text("/console/jobs")
     assert "already requested" in await operator.text(f"/console/jobs/{job_id}/restart")
+
+
+async def open_dialog(visitor, job_id, verb):
+    path = f"/console/jobs/{job_id}/{verb}"
+    return path, hidden_fields((await visitor.get(path)).text, path)
+
+
+async def test_dialog_does_not_repeat_a_job_that_someone_else_has_retried_to_its_end(operator, store):
+    job_id = await add_job(store, "cancelled")
+    dialog = await open_dialog(operator, job_id, "requeue")
+    await store.run(requeue_job(job_id, action_id="other"))
+    await settle(store, await claim_next(store, "mail"), Outcome.COMPLETE)
+
+    answer = await operator.post(*dialog)
+
+    assert (answer.status_code, (await store.run(get_job(job_id))).state) == (409, "completed")
+    assert "The job changed while the dialog was open." in words(answer.text)
+
+
+@pytest.mark.parametrize("verb", ["cancel", "delete", "promote", "reprioritise", "reschedule", "move"])
+@pytest.mark.parametrize(("change", "status"), [("other action", 409), ("progress", 303)])
+async def test_dialog_refuses_after_another_action_but_not_after_progress(
+    operator, store, redis_url, verb, change, status
+):
+    await store.run(configure_queue("other", {"max_running": 1}))
+    job = await claim_job(store, "mail")
+    await settle(store, job, Outcome.SNOOZE, delay_ms=60_000)
+    path, fields = await open_dialog(operator, job.id, verb)
+    if change == "other action":
+        await store.run(reprioritise_job(job.id, 3, action_id="other"))
+    else:
+        with LiveQueue(redis_url, "mail") as queue:
+            queue.make_due(job.id)
+            queue.sweep()
+            finish_part(queue, queue.claim_one(), delay_ms=60_000)
+
+    answer = await operator.post(path, fields, priority="7", at=f"{TOMORROW:%Y-%m-%dT%H:%M}", to_queue="other")
+
+    assert answer.status_code == status
+
+
+async def test_dialog_that_is_sent_twice_is_no_conflict(operator, store):
+    dialog = await open_dialog(operator, await add_job(store, "cancelled"), "requeue")
+
+    assert [(await operator.post(*dialog)).status_code for _ in range(2)] == [303, 303]

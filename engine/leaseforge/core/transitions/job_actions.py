@@ -312,7 +312,10 @@ def reprioritise_job(job_id: str, priority: int, *, queue: str | None = None, ac
 def reschedule_job(
     job_id: str, *, at: datetime | None = None, delay: Seconds | None = None, queue: str | None = None, action_id: str
 ) -> Plan[ResultCode]:
-    """Delays a job until `at` or for `delay`: ok or already_done. Raises BadInput, JobNotFound, InvalidTransition."""
+    """Makes a job due at `at` or after `delay`: ok or already_done.
+
+    Raises BadInput, JobNotFound, InvalidTransition.
+    """
     check_action_id(action_id)
     if (at is None) == (delay is None):
         raise BadInput([FieldProblem("at", "give either a time or a delay")])

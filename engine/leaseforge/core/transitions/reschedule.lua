@@ -1,7 +1,7 @@
 -- reschedule: ready | scheduled | retrying -> scheduled
 --
--- Holds a job until a time. It keeps its attempts, and its unique key counts from that time. A job that waits for its
--- batch is refused.
+-- Gives a job a new due time, earlier or later. It keeps its attempts, and its unique key counts from that time. A job
+-- that waits for its batch is refused.
 --
 -- keys guard, ready, scheduled, retrying
 -- ARGV[1] id        text the job

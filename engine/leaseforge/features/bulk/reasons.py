@@ -6,7 +6,7 @@ _SKIPS = {
     "other_action": "changed by another action, a signal or a newer request",
     "cancelled": "cancelled in the meantime",
     "ended": "ended in the meantime",
-    "running": "running at that moment; repeat the action",
+    "running": "running at that moment; pause the queue and repeat the action",
     "left_query": "no longer in the query",
     "went_on": "went on in the meantime",
 }
@@ -19,13 +19,15 @@ _REFUSALS = {
     "fault": "error in Redis",
 }
 
+RUNNING_ADVICE = "This action changes a job only between two attempts. Pause the queue, then repeat the action."
+
 
 def describe_skips(changed: int, by_reason: Mapping[str, int], gone: int) -> dict[str, int]:
     """Returns the number of skipped jobs for each reason that occurred."""
     skips = {_SKIPS.get(reason, reason): count for reason, count in by_reason.items()}
     # Servers of 1.1.0 give no reason.
     skips["changed in the meantime"] = changed - sum(by_reason.values())
-    skips["deleted in the meantime"] = gone
+    skips["no longer there, may have run"] = gone
     return {reason: count for reason, count in skips.items() if count > 0}
 
 

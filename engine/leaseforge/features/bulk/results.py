@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from leaseforge.core.queries.jobs import job_call
+from leaseforge.core.queries.queues import get_queues
 from leaseforge.features.bulk.model import BulkOperation
 from leaseforge.features.search.counts import count_jobs
 from leaseforge.features.search.find import read_matches, scan_jobs
@@ -13,11 +14,14 @@ from leaseforge.features.workers.task_info import has_one_attempt_left, task_def
 from leaseforge.model import limits
 from leaseforge.model.jobs import ENDED, Job, JobState
 from leaseforge.model.query import JobQuery
-from leaseforge.store.call import Pipeline, Plan
+from leaseforge.store.call import Pause, Pipeline, Plan
 
 MAX_READ = 20_000
 """Records that one count reads in each state."""
 MAX_CHECKED_RETRIES = 1000
+WATCH_S = 0.3
+FAST_STARTS = 3
+"""A queue is fast if it starts this many jobs in `WATCH_S`."""
 _STATES = (JobState.DEAD, JobState.COMPLETED, JobState.RUNNING, JobState.RETRYING, JobState.READY, JobState.SCHEDULED)
 
 
@@ -46,6 +50,16 @@ def count_last_attempts(jobs: Sequence[Job]) -> Plan[int]:
     types = list({job.type for job in jobs})
     defaults = dict(zip(types, (yield from Pipeline([task_defaults_call(name) for name in types])), strict=True))
     return sum(has_one_attempt_left(job, defaults[job.type]) for job in jobs)
+
+
+def find_fast_queues(names: Sequence[str]) -> Plan[list[str]]:
+    """Watches the queues for a moment, and returns the fast ones. Their statistics would miss a new burst."""
+    before = {queue.name: queue.totals.get("claimed", 0) for queue in (yield from get_queues(names))}
+    if not before:
+        return []
+    yield from Pause(WATCH_S)
+    after = yield from get_queues(before)
+    return [queue.name for queue in after if queue.totals.get("claimed", 0) - before[queue.name] >= FAST_STARTS]
 
 
 def count_results(operation: BulkOperation) -> Plan[Counter[JobState]]:

@@ -2,7 +2,7 @@
 --
 -- It is a hash with term, halted, step, source, stage, score, member, collected, found, searched, at, done, changed,
 -- changed:<reason>, gone, failed:<kind>, well, again, fault, type, trial, trial:<group>, errors, error:<group>, first,
--- finals, roots, nested, last, next_created, ordered, awaited, running, reads_left and delayed.
+-- finals, roots, nested, last, next_created, running, reads_left, delayed, and the counts of bulk_effects.lua.
 -- It is a key of the queue, so that one script can change it together with the queue's jobs.
 
 -- The reply of these scripts: a result code and the current progress.
@@ -16,12 +16,12 @@ local function entry_of(job)
   return job.id .. ' ' .. text(int_or_zero(job.rev)) .. '.' .. text(int_or_zero(job.created_at))
 end
 
--- Identifies a job as the operator confirmed it. Its own progress keeps the mark: a start, a retry, a page, a step, or
--- the reply of a child. The end of the job changes it, and so does another action, a signal or a debounced request.
-local function mark_of(job)
-  -- Producers of 1.1.0 do not count `inputs`, but their debounced requests move the due time.
-  return table.concat({ job.id, job.created_at or '', job.last_op or '', job.inputs or '',
-    ENDED[job.state] and job.state or job.debounce_until and job.scheduled_at or '' }, ' ')
+-- Stores the age of the next job, by which the runner merges the `finals` and the `nested` parents of all queues.
+local function note_next_job(progress, chosen)
+  local entry = redis.call('HGET', progress, 'first') and redis.call('LINDEX', chosen, 0)
+  if entry then
+    redis.call('HSET', progress, 'next_created', string.match(entry, '%d*$'))
+  end
 end
 
 -- Returns whether a job runs, and the action can only change it between two attempts.

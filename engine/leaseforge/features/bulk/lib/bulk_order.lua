@@ -12,7 +12,7 @@
 -- last    running jobs, because each frees a slot
 --
 -- A retry has `then` jobs in the last phase, the newest first.
--- uses queue
+-- uses queue, bulk_progress
 
 local REMOVALS = { cancel = true, delete = true }
 local REPLAYS = { retry = true, requeue = true }
@@ -65,14 +65,6 @@ local function sort_key_of(job, action)
   return group and string.format('%.8s%016d', group, place)
 end
 
--- Stores the age of the next job, by which the runner merges the `finals` and the `nested` parents of all queues.
-local function note_next_job(K)
-  local entry = redis.call('HGET', K.progress, 'first') and redis.call('LINDEX', K.chosen, 0)
-  if entry then
-    redis.call('HSET', K.progress, 'next_created', string.match(entry, '%d*$'))
-  end
-end
-
 -- Moves the next jobs from `sorted` to the list: the first phases to its front, all others to its end.
 local function list_sorted_jobs(K)
   local front, back, sizes = {}, {}, {}
@@ -90,7 +82,7 @@ local function list_sorted_jobs(K)
   if front[1] then
     redis.call('LPUSH', K.chosen, unpack(front))
     redis.call('HINCRBY', K.progress, 'first', #front)
-    note_next_job(K)
+    note_next_job(K.progress, K.chosen)
   end
   if back[1] then
     redis.call('RPUSH', K.chosen, unpack(back))

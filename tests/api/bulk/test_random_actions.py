@@ -1,8 +1,10 @@
 """Random bulk actions on jobs that keep working, while the leading server is killed again and again."""
 
 import asyncio
+import random
 import signal
-from contextlib import ExitStack
+import threading
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime, timedelta
 
 import asyncpg
@@ -42,7 +44,7 @@ class RandomRun:
         self.admin = self.servers[0].login()
         self.servers.append(start_api_server(processes, redis_url, env=envs[-1]))
         self.site.http = self.servers[1].client(self.admin)
-        self.jobs, self.moved = {}, set()
+        self.jobs, self.moved, self.workers = {}, set(), []
 
     def start(self, events):
         self.events = range(events)
@@ -55,7 +57,53 @@ class RandomRun:
                 self.add(f"type:{task.name} tag:{tag}", [task.using(tags=[tag]).job() for _ in range(10)])
         for env in self.envs:
             env = env | {"EFFECTS": str(self.site.folder / "effects")}
-            start_worker(self.processes, self.url, tasks.__name__, "--queues", ",".join(QUEUES), env=env)
+            arguments = (tasks.__name__, "--queues", ",".join(QUEUES))
+            self.workers.append(start_worker(self.processes, self.url, *arguments, env=env))
+
+    @contextmanager
+    def stall_workers(self):
+        """Stops workers for moments, as a busy machine does."""
+        chance, is_over = random.Random(self.chance.random()), threading.Event()
+
+        def stall():
+            while not is_over.wait(chance.uniform(0, 0.5)):
+                worker = chance.choice(self.workers)
+                worker.signal(signal.SIGSTOP)
+                is_over.wait(chance.uniform(0, 0.2))
+                worker.signal(signal.SIGCONT)
+
+        thread = threading.Thread(target=stall)
+        thread.start()
+        try:
+            yield
+        finally:
+            is_over.set()
+            thread.join()
+
+    def remove_family(self, name):
+        """Removes a random family that waits, in which any start is the fault of the removal.
+
+        It has lines of parents, parents that are children in any queue, and a batch whose members are a line.
+        """
+        chance, leaves = self.chance, 0
+        task = tasks.relative.using(tags=[name])
+        for key in range(6):
+            queues, width = chance.choices(QUEUES, k=chance.randint(0, 3)), chance.randint(1, 2)
+            is_line = key < 4
+            options = {"key": f"{name}-{key}", "ordered": True} if is_line else {}
+            root = task.using(queue=chance.choice(QUEUES), **options)
+            jobs = [root.job(name, queues, width) for _ in range(3 if is_line else 1)]
+            if key % 2:
+                self.client.batch(jobs, then=task.using(queue=chance.choice(QUEUES)).job(name, []))
+            else:
+                self.client.enqueue_many(jobs)
+            leaves += width ** len(queues)
+        action = chance.choice(["cancel", "delete"])
+
+        assert self.site.remove_family(action, name, leaves=leaves, rate=chance.choice([20, 1000])) == [], action
+
+        for action in ("delete", "erase"):
+            self.site.run(self.site.count(action, f"tag:{name}"))
 
     def add(self, query, jobs):
         self.jobs[query] = {job.id for job in self.client.enqueue_many(jobs)}
@@ -135,8 +183,11 @@ def run(processes, redis_url, tmp_path, chance):
             stack.callback(random_run.client.close)
             stack.callback(lambda: random_run.site.http.close())
             random_run.start(events=12 * actions)
-            for number in range(actions):
-                random_run.act(kills=number % 10 == 5)
+            with random_run.stall_workers():
+                for number in range(actions):
+                    random_run.act(kills=number % 10 == 5)
+                    if number % 3 == 0:
+                        random_run.remove_family(f"family-{number}")
             random_run.finish()
             random_run.check()
         return {job_id for ids in random_run.jobs.values() for job_id in ids}

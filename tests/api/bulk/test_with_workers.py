@@ -281,3 +281,79 @@ def test_cancelled_parent_starts_no_further_child(site, key_limit, running):
 
     site.wait_for("type:busy state:cancelled", 150)
     assert len(site.names("starts")) == running
+
+
+@pytest.mark.parametrize("action", ["cancel", "delete"])
+@pytest.mark.parametrize(("queue", "child_queue"), [("main", "main"), ("side", "main")])
+def test_removal_wakes_no_ordered_workflow(site, action, queue, child_queue):
+    workflows = [tasks.relative.using(queue=queue, key=f"key-{key}", ordered=True, tags=["flows"]) for key in range(10)]
+    site.client.enqueue_many(workflow.job("flows", [child_queue], 2) for workflow in workflows * 2)
+
+    assert site.remove_family(action, "flows", leaves=20, rate=30) == []
+
+
+def test_retry_of_all_can_leave_out_the_children_of_refunded_orders(site):
+    site.set("broken")
+    site.client.enqueue_many(tasks.relative.job("order", ["side"]) for _ in range(10))
+    site.client.enqueue(tasks.relative.job("parcel", []))
+    site.wait_for("state:completed", 10)
+    site.wait_for("state:dead", 11)
+    site.repair()
+    site.set("shipping")
+
+    assert "10 jobs are children of a workflow." in " ".join(site.count("retry", "state:dead").get("warnings", ()))
+    site.run(site.count("retry", "state:dead -family:child"))
+    site.finish()
+
+    assert site.names("ships") == ["parcel"]
+
+
+def test_retried_final_job_starts_after_its_members(site):
+    site.set("broken", "gate")
+    site.client.batch([tasks.plain.job("member") for _ in range(40)], then=tasks.polling.job())
+    site.wait_for("state:dead", 41)
+    site.repair()
+
+    site.run(site.count("retry", "state:dead", rate=40))
+    site.finish()
+
+    # It does not wait for the members, so it can pass those in the other three slots.
+    assert site.names("ends").index("polling") >= 37
+
+
+def test_cancel_catches_up_with_workers_that_are_ahead(site):
+    site.client.pause("main")
+    site.client.enqueue_many(tasks.send.job(number) for number in range(1000))
+    operation = site.count("cancel", "state:ready", rate=2)
+    site.client.resume("main")
+    eventually_sync(lambda: len(site.effects()) > 200, within_s=60)
+    site.client.pause("main")
+
+    site.start(operation)
+
+    # At its rate, the operation would need 100 seconds to pass the jobs that have run.
+    eventually_sync(lambda: site.client.count_jobs("state:cancelled").total, within_s=60)
+    site.http.post(f"/api/bulk/{operation['id']}/abort")
+
+
+@pytest.mark.parametrize("isolated", [False, True], ids=["in the worker", "isolated"])
+@pytest.mark.parametrize("verb", ["edit", "retry"])
+def test_typo_in_an_edit_does_not_free_the_line(site, verb, isolated):
+    client, event = site.client, tasks.isolated_event if isolated else tasks.typed_event
+    first = client.enqueue(event.job(0, "for good" if verb == "retry" else "again"))
+    eventually_sync(lambda: client.job(first).failures, within_s=60)
+    client.pause("main", key="acme")
+    *_, last = client.enqueue_many(event.job(number) for number in (1, 2, 3))
+
+    eventually_sync(lambda: getattr(client, verb)(first, payload={"number": "0"}), within_s=60)
+    client.resume("main", key="acme")
+
+    def is_rejected_twice():
+        job = client.job(first)
+        return job.state == "dead" or sum(each.error_kind == "bad_payload" for each in job.history) > 1
+
+    eventually_sync(is_rejected_twice, within_s=60)
+    assert (client.job(first).state != "dead", site.events()) == (True, [])
+    eventually_sync(lambda: client.edit(first, {"number": 0}), within_s=60)
+    client.result(last, timeout=60)
+    assert site.events() == [0, 1, 2, 3]

@@ -55,6 +55,17 @@ class Site:
     def wait_for(self, query, count):
         eventually_sync(lambda: self.client.count_jobs(query).total == count, within_s=60)
 
+    def remove_family(self, action, family, *, leaves, rate):
+        """Removes a family that has come to rest, and returns the effects that it has had since."""
+        self.wait_for(f"tag:{family} state:retrying", leaves)
+        self.wait_for(f"tag:{family} state:ready state:running", 0)
+        before = len(self.effects())
+
+        self.run(self.count(action, f"tag:{family}", rate=rate))
+
+        self.wait_for(f"tag:{family} -state:cancelled -state:deleted -state:completed -state:dead", 0)
+        return [effect for effect in self.effects()[before:] if effect[1] == family]
+
     def finish(self):
         """Lets every job that is left run to its end."""
         self.set("gate", "unblock")

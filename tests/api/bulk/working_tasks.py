@@ -7,7 +7,7 @@ import asyncio
 import os
 from pathlib import Path
 
-from leaseforge import AsyncSteps, Continue, PermanentFailure, Retry, current_context, task
+from leaseforge import AsyncSteps, Continue, PermanentFailure, Retry, StepFailed, current_context, task
 
 HOUR = 3600
 
@@ -156,3 +156,38 @@ async def fragile_child(number: int):
 @task(queue="main")
 async def fragile_parent():
     await AsyncSteps().map("all", [fragile_child.job(number) for number in (1, 2, 3)])
+
+
+@task(queue="main")
+async def relative(family: str, queues: list[str], width: int = 1):
+    """Has `width` children in the first of `queues`, their children in the next, and so on. The leaves wait."""
+    note(family, "starts")
+    if not queues:
+        if is_set("broken"):
+            raise PermanentFailure("broken")
+        if not is_set("shipping"):
+            raise Retry(after=HOUR, counts=False)
+        note(family, "ships")
+        return
+    children = [relative.using(queue=queues[0], tags=[family]).job(family, queues[1:], width)] * width
+    try:
+        await AsyncSteps().map("all", children)
+    except StepFailed:
+        note(family, "refunds")
+
+
+def apply_event(number: int, fails: str = ""):
+    if fails:
+        raise PermanentFailure("bad event") if fails == "for good" else ValueError("bad event")
+    note("event", number)
+
+
+BLOCKING = {"queue": "main", "key": "acme", "ordered": True, "max_attempts": 0, "retry_delay": 0.05}
+typed_event = task(name="typed_event", max_retry_delay=0.05, **BLOCKING)(apply_event)
+isolated_event = task(name="isolated_event", max_retry_delay=0.05, isolate=True, **BLOCKING)(apply_event)
+
+
+@task(queue="main")
+async def send(number: int):
+    note("send", number)
+    await asyncio.sleep(0.02)

@@ -1,4 +1,4 @@
-"""Compares the bulk operations of several checkouts: a retry of many dead jobs, and the deletion of a long line.
+"""Compares the bulk operations of several checkouts: actions on many plain jobs, and the deletion of a long line.
 
 Example: `git worktree add ../before 519ac307; python -m bench.tools.bulk_actions before=../before`
 """
@@ -6,6 +6,7 @@ Example: `git worktree add ../before 519ac307; python -m bench.tools.bulk_action
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -40,7 +41,8 @@ def main(others: tuple[str, ...], dead: int, line: int) -> None:
         ):
             client.set_limits(QUEUE, dead_keep=dead)
             fill_queue(bench.raw, QUEUE, "dead", dead)
-            _run_operation(bench, http, name, "retry", QUEUE, dead)
+            for action in ("retry", "reschedule", "cancel"):
+                _run_operation(bench, http, name, action, QUEUE, dead)
             _add_line(client, "line", line)
             _run_operation(bench, http, name, "delete", "line", line - 1)
             _add_line(client, "purged", line)
@@ -59,6 +61,8 @@ def _add_line(client: Client, queue: str, count: int) -> None:
 
 def _run_operation(bench: Bench, http: httpx.Client, name: str, action: str, queue: str, jobs: int) -> None:
     body = {"action": action, "q": f"queue:{queue}", "rate_per_second": limits.MAX_OPERATION_RATE}
+    if action == "reschedule":
+        body["at"] = (datetime.now(UTC) + timedelta(days=1)).isoformat()
     with _measure(bench, name, f"count for {action}"):
         path = f"/api/bulk/{http.post('/api/bulk', json=body).raise_for_status().json()['id']}"
         _wait_while(http, path, "collecting")
@@ -92,7 +96,7 @@ def _measure(bench: Bench, name: str, step: str) -> Iterator[None]:
         percentile(calls, 99),
         max(calls),
     )
-    click.echo(f"| {step} | {name} | {' | '.join(f'{figure:.1f}' for figure in figures)} |")
+    click.echo(f"| {step} | {name} | {' | '.join(f'{figure:.2f}' for figure in figures)} |")
 
 
 if __name__ == "__main__":

@@ -323,11 +323,11 @@ def test_retried_final_job_starts_after_its_members(site):
 
 def test_cancel_catches_up_with_workers_that_are_ahead(site):
     site.client.pause("main")
-    site.client.enqueue_many(tasks.send.job(number) for number in range(1000))
+    site.client.enqueue_many(tasks.child.using(queue="main").job("quick") for _ in range(200))
+    site.client.enqueue_many(tasks.busy.using(queue="main").job("later") for _ in range(50))
     operation = site.count("cancel", "state:ready", rate=2)
     site.client.resume("main")
-    eventually_sync(lambda: len(site.effects()) > 200, within_s=60)
-    site.client.pause("main")
+    site.wait_for("state:completed", 200)
 
     site.start(operation)
 
@@ -345,12 +345,15 @@ def test_typo_in_an_edit_does_not_free_the_line(site, verb, isolated):
     client.pause("main", key="acme")
     *_, last = client.enqueue_many(event.job(number) for number in (1, 2, 3))
 
-    eventually_sync(lambda: getattr(client, verb)(first, payload={"number": "0"}), within_s=60)
+    typo = {"number": "0"}
+    eventually_sync(
+        lambda: client.edit(first, typo) if verb == "edit" else client.retry(first, payload=typo), within_s=60
+    )
     client.resume("main", key="acme")
 
     def is_rejected_twice():
         job = client.job(first)
-        return job.state == "dead" or sum(each.error_kind == "bad_payload" for each in job.history) > 1
+        return job.state == "dead" or [each.error.kind for each in job.history].count("bad_payload") > 1
 
     eventually_sync(is_rejected_twice, within_s=60)
     assert (client.job(first).state != "dead", site.events()) == (True, [])

@@ -185,9 +185,3 @@ def apply_event(number: int, fails: str = ""):
 BLOCKING = {"queue": "main", "key": "acme", "ordered": True, "max_attempts": 0, "retry_delay": 0.05}
 typed_event = task(name="typed_event", max_retry_delay=0.05, **BLOCKING)(apply_event)
 isolated_event = task(name="isolated_event", max_retry_delay=0.05, isolate=True, **BLOCKING)(apply_event)
-
-
-@task(queue="main")
-async def send(number: int):
-    note("send", number)
-    await asyncio.sleep(0.02)

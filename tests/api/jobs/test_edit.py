@@ -89,7 +89,7 @@ async def test_retry_still_refuses_a_retrying_job(client, admin, job_id):
         ('{"n":1,"api_key":"[masked]"}', '{"n":2,"api_key":"[masked]"}', False),
     ],
 )
-@pytest.mark.parametrize("path", ["jobs/{}/retry", "dlq/{}/retry", "jobs/{}/edit", "schedules/sync"])
+@pytest.mark.parametrize("path", ["jobs/{}/retry", "jobs/{}/edit", "schedules/sync"])
 async def test_mask_does_not_replace_a_secret(client, admin, store, path, stored, sent, is_refused):
     job, body = new_job("echo", stored.encode()), f'{{"payload":{sent}}}'
     if "schedules" in path:

@@ -15,7 +15,7 @@ from leaseforge.features.bulk.model import (
 )
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.query import MAX_QUERY_LENGTH, JobQuery, Term, parse_query
+from leaseforge.model.query import ANY_CHILD, MAX_QUERY_LENGTH, JobQuery, Term, parse_query
 from leaseforge.model.times import parse_local_time
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData
@@ -118,6 +118,11 @@ def without_errors(operation: BulkOperation, groups: Sequence[str]) -> BulkReque
         return replace(request, query=JobQuery(terms))
     kept = tuple(each for each in request.groups if each.group not in groups)
     return replace(request, query=JobQuery(terms).narrow(queue=[each.queue for each in kept]), groups=kept)
+
+
+def without_children(request: BulkRequest) -> BulkRequest:
+    """Returns the request without the children of steps."""
+    return replace(request, query=JobQuery((*request.query.terms, Term("family", ANY_CHILD, "-"))))
 
 
 def count_to_type(operation: BulkOperation) -> str:

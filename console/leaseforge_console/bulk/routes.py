@@ -260,10 +260,14 @@ async def run_operation(
     view, form = await _read_permitted(ctx, operation_id), await ctx.form()
     if view.operation.state in (BulkState.RUNNING, BulkState.DONE):
         return ctx.refuse(_page_of(operation_id), "This operation has already started.")
-    if left_out := forms.read_left_out_errors(form, view.operation):
+    left_out = forms.read_left_out_errors(form, view.operation)
+    leaves_out_children = view.can_leave_out_children and form.text("without_children")
+    if left_out or leaves_out_children:
         request = forms.without_errors(view.operation, left_out)
         if request is None:
             return await _render_run(ctx, view, form, {"form": "Select at least one error."})
+        if leaves_out_children:
+            request = forms.without_children(request)
         await actions.discard_operation(ctx.action, operation_id)
         request = replace(request, created_by=ctx.user, reason=ctx.action.reason)
         choices = {name: form.text(name) for name in ("how", "rate", "stop_at")}

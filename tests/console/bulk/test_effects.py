@@ -15,7 +15,8 @@ from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Pause
 from tests.api.support import claim_job, claim_next, settle, worker_report
-from tests.console.bulk.test_operations_pages import _allow_a_slow_machine, prepare, run, text_with  # noqa: F401
+from tests.console.browsing import words
+from tests.console.bulk.test_operations_pages import _allow_a_slow_machine, prepare, run, text_with, wait_for  # noqa: F401
 from tests.support import eventually
 from tests.support.bulk_rounds import TOMORROW
 from tests.support.live_queue import LiveQueue
@@ -126,11 +127,14 @@ def kill_family(queue):
     return parent.id
 
 
-async def test_retry_warns_of_families_and_a_term_leaves_children_out(operator, queue):
+async def test_retry_warns_of_families_and_a_term_leaves_children_out(operator, store, queue):
     parent = kill_family(queue)
 
-    everything = await operator.text(f"{await prepare(operator)}/run")
-    without_children = await operator.text(f"{await prepare(operator, q='state:dead -family:child')}/run")
+    path = await prepare(operator)
+    everything = await operator.text(f"{path}/run")
+    errors = [error.group for error in (await wait_for(store, path, "ready")).errors]
+    recount = await operator.submit(f"{path}/run", error=errors, without_children="1")
+    without_children = words(recount.text)
 
     assert "1 job is a child of a workflow. Their parents may have gone on without them." in everything
     assert "add -family:child to the query" in everything
@@ -149,7 +153,7 @@ async def test_retry_warns_that_a_final_job_does_not_wait_for_its_members(operat
 
     dialog = await operator.text(f"{await prepare(operator)}/run")
 
-    assert ("1 job ends a batch. They are retried last, but do not wait" in dialog) is is_warned
+    assert ("1 job ends a batch. Such jobs are retried last, but do not wait" in dialog) is is_warned
 
 
 async def test_reschedule_counts_the_jobs_that_would_run_earlier(operator, queue):

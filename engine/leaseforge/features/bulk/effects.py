@@ -41,7 +41,7 @@ def describe_effects(operation: BulkOperation) -> list[Effect]:
     if counts.awaited and action in _ON_WAITS:
         title = f"{plural(counts.awaited, 'job belongs', 'jobs belong')} to a batch or a workflow."
         effects.append((title, _ON_WAITS[action]))
-    if action in REPLAY_ACTIONS or operation.order.is_move_of_dead_jobs:
+    if operation.order.is_replay:
         effects += _describe_children(counts)
     if action in REPLAY_ACTIONS:
         effects += _describe_waiting_jobs(counts)
@@ -71,6 +71,6 @@ def _describe_waiting_jobs(counts: BulkCounts) -> Iterator[Effect]:
     if counts.final_jobs:
         yield (
             f"{plural(counts.final_jobs, 'job ends', 'jobs end')} a batch.",
-            "They are retried last, but do not wait for their members again. "
+            "Such jobs are retried last, but do not wait for their members again. "
             "Leave them out with -type:NAME, and retry them when the members have ended.",
         )

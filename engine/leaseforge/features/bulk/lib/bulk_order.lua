@@ -6,7 +6,7 @@
 -- A removal must let none of its jobs start, so it has phases. The runner ends each in all queues before the next:
 --
 -- finals  `then` jobs, the oldest first, because a batch is older than the batches in it
--- roots   waiting parents that are no children, and each line from its back. Children and `then` jobs cannot be ordered
+-- roots   waiting parents that are not children, and each line from its back. Children and `then` jobs are never ordered
 -- nested  waiting parents that are children, the oldest first, because a parent is older than its children
 -- (rest)  plain jobs
 -- last    running jobs, because each frees a slot

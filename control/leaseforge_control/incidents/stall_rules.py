@@ -15,6 +15,11 @@ _DOING = {
     JobState.READY: "waits to start",
     JobState.RETRYING: "waits for a retry",
 }
+_BY_OVERLAP = {
+    "skip": ("skips its runs", "Its last job", "runs skipped"),
+    "queue": ("falls behind", "Its current job", "runs waiting"),
+    "replace": ("replaces its runs before they start", "Its newest job", "runs replaced"),
+}
 
 
 def check_stalls(stalls: Stalls) -> Iterator[Incident]:
@@ -55,15 +60,16 @@ def _stuck_jobs(stuck: StuckJobs) -> Incident:
 
 
 def _blocked_schedule(blocked: BlockedSchedule) -> Incident:
+    problem, subject, unit = _BY_OVERLAP[blocked.overlap]
     return Incident(
         "schedule_blocked",
-        f"Schedule {blocked.name} {'falls behind' if blocked.is_queued else 'skips its runs'}",
-        f"Its {'current' if blocked.is_queued else 'last'} job, {_describe(blocked.job)}.",
+        f"Schedule {blocked.name} {problem}",
+        f"{subject}, {_describe(blocked.job)}.",
         _open_job(blocked.job),
         queue=blocked.job.queue,
         subject=blocked.name,
         count=blocked.runs,
-        unit="runs waiting" if blocked.is_queued else "runs skipped",
+        unit=unit,
         since=blocked.since,
     )
 

@@ -20,6 +20,7 @@ from leaseforge.model.validation import new_job
 from leaseforge_control.incidents.stall_rules import check_stalls
 from leaseforge_control.live.snapshot_cache import read_snapshot
 from tests.api.support import claim_job, claim_next, evaluate_incidents, settle
+from tests.support import eventually
 from tests.support.live_queue import LiveQueue
 
 DAY_S = 86_400
@@ -117,6 +118,32 @@ async def test_schedule_is_blocked_from_the_third_run_that_waits(store, redis_cl
     await store.run(
         cancel_job(job.id, action_id="one") if remedy == "cancel" else pause_queue("default", key="schedule:sync")
     )
+    assert await find(store) == []
+
+
+@pytest.mark.parametrize("between_runs", ["nothing", "start", "cancel"])
+async def test_schedule_is_blocked_from_the_third_run_that_is_replaced_before_it_starts(store, events, between_runs):
+    await store.run(save_schedule("sync", new_job("work", queue="events"), Schedule(every=1, overlap="replace")))
+    now_ms, found = events.now_ms(), []
+    for run in range(4):
+        if run and between_runs == "start":
+            events.settle(events.claim_one(), Outcome.FAIL, delay_ms=60_000)
+        elif run and between_runs == "cancel":
+            await store.run(cancel_job(events.ready()[0], action_id="op"))
+            cancelled_at = events.now_ms()
+            await eventually(lambda at=cancelled_at: events.now_ms() > at)
+        info = await store.run(get_schedule("sync"))
+        await store.run(record_run(info, NewRun(run_id(info, str(run)), now_ms + run, now_ms + 60_000)))
+        found.append([(each.key, each.count, each.unit, each.cause) for each in await find(store)])
+    job = events.claim_one()
+
+    blocked = (
+        "schedule_blocked:events:sync",
+        3,
+        "runs replaced",
+        f"Its newest job, work {job.id[:8]}, waits to start.",
+    )
+    assert found == [[], [], [], [blocked] if between_runs == "nothing" else []]
     assert await find(store) == []
 
 

@@ -1,12 +1,12 @@
--- read_blocked_schedules: the schedules of a queue whose runs are skipped or wait, because an earlier job has not ended
+-- read_blocked_schedules: the schedules of a queue whose runs are skipped, wait, or are replaced before they start
 --
 -- Skipped runs do not count behind a job whose newest step is a wait: it is meant to take long. Waiting runs do, because
 -- they pile up.
 --
 -- keys guard, schedules
--- ARGV[1] runs  int minimum number of skipped or waiting runs
+-- ARGV[1] runs  int minimum number of such runs
 -- ARGV[2] limit int maximum number of schedules
--- returns per schedule: name, id of the job, its blocked runs (at most 50), due time of the first, 1 if they wait
+-- returns per schedule: name, id of the job, its blocked runs (at most 50), due time of the first, the overlap policy
 -- flags no-writes
 -- uses queue
 
@@ -22,6 +22,28 @@ local function count_blocked_runs(name, job, is_queued)
     if (is_queued and is_live(id)) or (not is_queued and outcome == 'overlap') then
       runs, since = runs + 1, due
     end
+  end
+  return runs, since
+end
+
+-- Counts the latest runs that never started, because a later run replaced them. Such a job ended at the very time at
+-- which that run fired. So one that was cancelled otherwise, or has expired, does not count.
+local function count_replaced_runs(name)
+  local runs, since, fired = 0, 0, {}
+  for _, id in ipairs(redis.call('LRANGE', PREFIX .. 'runs:' .. name, 0, -1)) do
+    local run, result = unpack(redis.call('HMGET', PREFIX .. 'schedule:' .. name, 'run:' .. id, 'result:' .. id))
+    if not run then
+      break
+    end
+    local due, fired_at = unpack((cmsgpack.unpack(run)))
+    if result then
+      local state, started_at, ended_at = unpack((cmsgpack.unpack(result)))
+      if state ~= 'cancelled' or started_at or not fired[int_or_zero(ended_at)] then
+        break
+      end
+      runs, since = runs + 1, due
+    end
+    fired[fired_at] = true
   end
   return runs, since
 end
@@ -46,8 +68,12 @@ local function read_blocked_schedules(K, A)
     local job, is_queued = find_blocking_job(name)
     if job and #rows < tonumber(A[2]) then
       local runs, since = count_blocked_runs(name, job, is_queued)
+      local overlap = is_queued and 'queue' or 'skip'
+      if runs == 0 and not read_record(job, 'started_at')[2] then
+        overlap, runs, since = 'replace', count_replaced_runs(name)
+      end
       if runs >= tonumber(A[1]) then
-        rows[#rows + 1] = { name, job, runs, since, is_queued and 1 or 0 }
+        rows[#rows + 1] = { name, job, runs, since, overlap }
       end
     end
   end

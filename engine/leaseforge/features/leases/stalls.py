@@ -42,13 +42,16 @@ class StuckJobs:
 
 @dataclass(frozen=True, slots=True)
 class BlockedSchedule:
-    """A schedule whose runs are skipped, or wait if `is_queued`, until `job` ends. It covers the last 50 runs."""
+    """A schedule whose runs are skipped or wait until `job` ends, or are replaced before they start.
+
+    `overlap` says which: skip, queue or replace. It covers the last 50 runs.
+    """
 
     name: str
     job: Job
     runs: int
     since: datetime
-    is_queued: bool
+    overlap: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,19 +135,19 @@ def _find_blocked_schedules(queues: Sequence[QueueInfo]) -> Plan[list[BlockedSch
     rows = [(queue, *row) for queue, reply in zip(names, replies, strict=True) for row in reply]
     jobs = yield from Pipeline([job_call(queue, job_id, content=False) for queue, _, job_id, *_ in rows])
     return [
-        BlockedSchedule(name, job, runs, since, is_queued)
-        for (_, name, _, runs, since, is_queued), job in zip(rows, jobs, strict=True)
-        if job and not ((is_queued or job.waits_for == "key") and (job.queue, job.key) in paused_keys)
+        BlockedSchedule(name, job, runs, since, overlap)
+        for (_, name, _, runs, since, overlap), job in zip(rows, jobs, strict=True)
+        if job and not ((overlap == "queue" or job.waits_for == "key") and (job.queue, job.key) in paused_keys)
     ]
 
 
-def blocked_schedules_call(queue: str) -> Call[list[tuple[str, str, int, datetime, bool]]]:
+def blocked_schedules_call(queue: str) -> Call[list[tuple[str, str, int, datetime, str]]]:
     """Reads a queue's blocked schedules: the fields of `BlockedSchedule`, with the id of the job."""
 
-    def read(raw: Sequence[Any]) -> list[tuple[str, str, int, datetime, bool]]:
+    def read(raw: Sequence[Any]) -> list[tuple[str, str, int, datetime, str]]:
         return [
-            (name.decode(), job.decode(), runs, datetime_or_epoch(ms), bool(is_queued))
-            for name, job, runs, ms, is_queued in raw
+            (name.decode(), job.decode(), runs, datetime_or_epoch(ms), overlap.decode())
+            for name, job, runs, ms, overlap in raw
         ]
 
     args = (("runs", BLOCKED_RUNS), ("limit", MAX_FOUND))

@@ -35,3 +35,42 @@ def test_diagnosis_names_the_first_cause(fields: dict[str, Any], busy: dict[str,
     diagnosis = diagnose(queue, workers)
 
     assert (diagnosis.text if diagnosis else None) == text
+
+
+EXPORTS = sample.queue("exports", ready=500, running=4)
+STRICT = sample.worker("exports", "mail", slots=4, has_strict_order=True)
+
+
+@pytest.mark.parametrize(
+    ("exports", "workers", "running", "is_named"),
+    [
+        (EXPORTS, [STRICT], 0, True),
+        (EXPORTS, [STRICT, sample.worker("mail", slots=1)], 1, True),
+        (replace(EXPORTS, limits=QueueLimits(max_running=4)), [STRICT], 0, True),
+        (EXPORTS, [sample.worker("exports", "mail", slots=4)], 0, False),
+        (EXPORTS, [sample.worker("mail", "exports", slots=4, has_strict_order=True)], 0, False),
+        (EXPORTS, [STRICT, sample.worker("mail", slots=4)], 0, False),
+        (EXPORTS, [STRICT], 4, False),
+        (sample.queue("exports", running=4), [STRICT], 0, False),
+        (replace(EXPORTS, paused=True), [STRICT], 0, False),
+        (replace(sample.queue("exports", ready=500, running=1), limits=QueueLimits(rate=1)), [STRICT], 0, False),
+    ],
+    ids=[
+        "backlog",
+        "small second worker",
+        "limit above the slots",
+        "weights or older worker",
+        "later queue",
+        "large second worker",
+        "own jobs fill the slots",
+        "no backlog",
+        "paused",
+        "rate",
+    ],
+)
+def test_strict_order_is_named_only_with_evidence(exports, workers, running, is_named):
+    mail = sample.queue("mail", ready=9, running=running, oldest_s=60)
+
+    diagnosis = sample.snapshot(mail, exports, *workers).diagnose(mail)
+
+    assert (diagnosis.text == "Workers take exports first (strict order), and it still has jobs") == is_named

@@ -323,6 +323,14 @@ async def test_a_handler_can_see_that_its_lease_is_at_risk_and_finishes_when_red
     assert (job.state, job.attempts, job.recoveries, seen) == (JobState.COMPLETED, 1, 0, [False])
 
 
+@pytest.mark.parametrize(("queues", "is_strict"), [("b,a", True), ("b=1,a=1", False)])
+async def test_the_worker_reports_a_strict_order(store, redis_url, queues, is_strict):
+    async with a_worker(redis_url, *DEMO, queues=queues) as worker:
+        info = await until(lambda: the_worker(store, worker.run_id))
+
+    assert (info.queues, info.has_strict_order) == (("b", "a"), is_strict)
+
+
 async def test_the_worker_reports_itself_and_what_it_runs_and_leaves_the_list(store: Store, redis_url: str) -> None:
     gate = asyncio.Event()
 

@@ -10,7 +10,7 @@ from leaseforge.features.statistics.history import Rate
 from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge.model.queue_limits import LIMIT_BOUNDS
 from leaseforge_api.field_types import HiddenFields, Instant, Reason, instant_or_none, seconds
-from leaseforge_control.diagnosis import Diagnosis, diagnose
+from leaseforge_control.diagnosis import Diagnosis
 from leaseforge_control.live.snapshot import Snapshot
 
 
@@ -197,7 +197,7 @@ def queue(info: QueueInfo, rate: Rate, snapshot: Snapshot) -> Queue:
         paused_by=info.paused_by or None,
         pause_reason=info.pause_reason or None,
         paused_keys=[_paused_key(each) for each in info.paused_keys],
-        diagnosis=diagnose(info, snapshot.workers_of(info.name)),
+        diagnosis=snapshot.diagnose(info),
         debt=_debt(info) if info.is_in_debt else None,
         counts={str(state): count for state, count in info.counts.items()},
         claimed_ahead=info.claimed_ahead,

@@ -30,7 +30,7 @@ from leaseforge_console.jobs.views import PAGE_SIZE, JobList, JobsPage, jobs_pat
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
-from leaseforge_control.diagnosis import WaitCause, diagnose
+from leaseforge_control.diagnosis import WaitCause
 from leaseforge_control.jobs.arguments import add_arguments
 from leaseforge_control.jobs.leases import LeaseInfo, describe_leases
 from leaseforge_control.live.poller import Topic
@@ -74,7 +74,7 @@ async def load_jobs(
 def _find_rate_limited(snapshot: Snapshot, found: JobPage) -> set[str]:
     names = {job.queue for job in found.items if job.state is JobState.READY}
     queues = (queue for queue in snapshot.queues if queue.limits.rate and queue.name in names)
-    diagnoses = {queue.name: diagnose(queue, snapshot.workers_of(queue.name)) for queue in queues}
+    diagnoses = {queue.name: snapshot.diagnose(queue) for queue in queues}
     return {name for name, diagnosis in diagnoses.items() if diagnosis and diagnosis.cause is WaitCause.RATE_LIMIT}
 
 

@@ -19,6 +19,7 @@ from leaseforge.model.jobs import ErrorGroup, JobState
 from leaseforge.model.query import JobQuery
 from leaseforge.store.server_report import ServerReport
 from leaseforge_auth.access.permissions import Permission
+from leaseforge_control.incidents.passed_over import WatchedJob
 
 MANY_FAILURES = 20
 MIN_COMPLETED = 5
@@ -100,6 +101,8 @@ class Incident:
 
     For a failing type, `is_paused` means that its queue is paused, `is_fixed` that the failures have stopped, and
     `has_successful_retries` that its failed jobs complete without help.
+
+    For a queue that is behind, `passed_over_job` is the id of a job that misses its turn, or "".
     """
 
     kind: str
@@ -122,6 +125,7 @@ class Incident:
     is_paused: bool = False
     is_fixed: bool = False
     has_successful_retries: bool = False
+    passed_over_job: str = ""
 
     @property
     def remedy(self) -> Literal["quiet", "run_now", "retry", ""]:
@@ -267,6 +271,7 @@ class Signals:
     waiting_types: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     rates: Mapping[str, Rate] = field(default_factory=dict)
     usual_wait_s: Mapping[str, float] = field(default_factory=dict)
+    watched_jobs: Mapping[str, Sequence[WatchedJob]] = field(default_factory=dict)
     schedules: Sequence[ScheduleInfo] = ()
     stalls: Stalls = field(default_factory=Stalls)
     throughput: Sequence[Point] = ()

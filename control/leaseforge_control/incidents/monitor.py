@@ -31,6 +31,7 @@ from leaseforge_control.incidents.failure_rules import find_spikes
 from leaseforge_control.incidents.families import find_child_errors
 from leaseforge_control.incidents.model import ERROR_WINDOW, Incident, Signals
 from leaseforge_control.incidents.outages import find_failing_types
+from leaseforge_control.incidents.passed_over import watch_jobs
 from leaseforge_control.incidents.recount import recount_failing_types
 from leaseforge_control.incidents.reminders import find_older_since
 from leaseforge_control.incidents.storage_rules import RESTART_LOSS, describe_failover, describe_restart
@@ -75,7 +76,7 @@ class IncidentMonitor:
         started_at = time.monotonic()  # an `expire` during the read must count
         try:
             with suppress(WrongKeyType):  # one damaged key must not break every page
-                read = await read_signals(self._store, snapshot)
+                read = await read_signals(self._store, snapshot, self._signals)
                 self._signals = replace(read, failovers=await self._find_failovers(read, snapshot))
         finally:
             self._read_at = started_at  # waiting callers must not repeat a failed read
@@ -114,7 +115,7 @@ class IncidentMonitor:
         return found
 
 
-async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
+async def read_signals(store: Store, snapshot: Snapshot, previous: Signals) -> Signals:
     """Reads the input of the rules. The cost does not depend on the number of waiting jobs."""
     served = [queue for queue in snapshot.queues if not queue.paused and snapshot.workers_of(queue.name)]
     served.sort(key=lambda queue: -(queue.oldest_ready_s or 0))
@@ -137,6 +138,7 @@ async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
         waiting_types=await store.run(_count_waiting_types(waiting)),
         rates=dict(zip(slow, await store.run(get_rates(slow)), strict=True)),
         usual_wait_s={name: await store.run(_read_usual_wait(name)) for name in slow[:MAX_WAIT_HISTORIES]},
+        watched_jobs=await store.run(watch_jobs(slow, previous.watched_jobs)),
         schedules=await store.run(_read_next_schedules()),
         stalls=await store.run(find_stalls(snapshot.queues, snapshot.now)),
         throughput=(await store.run(get_throughput(seconds=rules.LEASE_WINDOW_S))).points,

@@ -7,12 +7,11 @@ from urllib.parse import quote
 
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.workers.model import WorkerInfo, WorkerState
-from leaseforge.model.jobs import ENDED
+from leaseforge.model.jobs import ENDED, Job
 from leaseforge_auth.access.permissions import Permission
-from leaseforge_control.diagnosis import diagnose
 from leaseforge_control.incidents.expiry import check_expiry
 from leaseforge_control.incidents.failure_rules import check_crashes, check_errors, describe_unknown_type
-from leaseforge_control.incidents.model import Action, Incident, Signals, jobs_unit
+from leaseforge_control.incidents.model import Action, Incident, Signals, incident_key, jobs_unit
 from leaseforge_control.incidents.reminders import check_older_workers, check_paused_keys
 from leaseforge_control.incidents.stall_rules import check_stalls
 from leaseforge_control.incidents.storage_rules import SEE_SYSTEM, check_failovers, check_storage
@@ -76,15 +75,30 @@ def _check_queue(queue: QueueInfo, snapshot: Snapshot, signals: Signals) -> Iter
         for job_type in unknown[:MAX_UNKNOWN_TYPES]:
             yield describe_unknown_type(name, job_type, types[job_type], "waiting")
         rate = signals.rates.get(name)
-        is_slow = wait_s >= max(BEHIND_S, BEHIND_FACTOR * signals.usual_wait_s.get(name, 0))
-        if is_slow and rate and rate.enqueued >= rate.completed:
-            diagnosis = diagnose(queue, workers)
+        limit_s = max(BEHIND_S, BEHIND_FACTOR * signals.usual_wait_s.get(name, 0))
+        if job := _find_passed_over(name, limit_s, snapshot, signals):
+            cause = f"Jobs of another key keep starting before {job.type} {job.id[:8]}, at the same priority."
+            title = f"A job is passed over in {name}"
+            yield backlog("queue_behind", title, cause, open_queue, since=job.ready_at, passed_over_job=job.id)
+        elif wait_s >= limit_s and rate and rate.enqueued >= rate.completed:
+            diagnosis = snapshot.diagnose(queue)
             cause = f"{diagnosis.text}." if diagnosis else "Jobs arrive faster than they finish."
             yield backlog("queue_behind", f"{name} is falling behind", cause, open_queue)
     elif count and wait_s >= NO_WORKER_S:
         former = next((worker for worker in snapshot.workers if name in worker.queues), None)
         cause = f"Its worker on {former.host} is {former.state}." if former else "Start a worker for this queue."
         yield backlog("no_worker", f"No worker runs {name}", cause, SEE_WORKERS, is_critical=True)
+
+
+def _find_passed_over(queue: str, limit_s: float, snapshot: Snapshot, signals: Signals) -> Job | None:
+    """The stored incident counts as evidence too, because this server may have only begun to watch the job."""
+    record = snapshot.incident_records.get(incident_key("queue_behind", queue, ""))
+    stored_id = record.incident.passed_over_job if record else ""
+    for watched in signals.watched_jobs.get(queue, ()):
+        wait = snapshot.now - (watched.job.ready_at or snapshot.now)
+        if wait.total_seconds() >= limit_s and (watched.is_passed_over or watched.job.id == stored_id):
+            return watched.job
+    return None
 
 
 def _check_interruptions(snapshot: Snapshot, signals: Signals, *, crashes: Sequence[Incident]) -> Iterator[Incident]:

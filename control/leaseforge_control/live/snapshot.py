@@ -8,6 +8,7 @@ from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.bulk.actions import OpenOperations
 from leaseforge.features.workers.model import WorkerInfo, WorkerState, separate_claimed_ahead
 from leaseforge.model.jobs import JobState
+from leaseforge_control.diagnosis import Diagnosis, diagnose
 from leaseforge_control.incidents.model import Incident, IncidentRecord
 
 ALL_QUEUES = "*"
@@ -75,6 +76,10 @@ class Snapshot:
     def workers_of(self, queue: str) -> tuple[WorkerInfo, ...]:
         """Workers that claim from this queue now: quiet, stopping and lost ones do not."""
         return self.serving.get(queue) or self.serving.get(ALL_QUEUES, ())
+
+    def diagnose(self, queue: QueueInfo) -> Diagnosis | None:
+        """Says why the jobs of a queue wait. None if it runs normally."""
+        return diagnose(queue, self.workers_of(queue.name), self.queues)
 
 
 def _serving(workers: Sequence[WorkerInfo]) -> Mapping[str, tuple[WorkerInfo, ...]]:

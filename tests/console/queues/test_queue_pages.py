@@ -313,6 +313,16 @@ def test_queue_with_a_critical_incident_comes_before_a_larger_backlog():
     assert [row.info.name for row in rows] == ["pay", "hooks"]
 
 
+async def test_job_that_is_passed_over_shows_beside_the_diagnosis(viewer, store, monkeypatch):
+    job = await store.run(enqueue_job(new_job("echo")))
+    action = Action("", "/", Permission.QUEUES_READ)
+    incident = Incident("queue_behind", "Passed over", "Newer jobs.", action, queue="default", passed_over_job=job.id)
+    monkeypatch.setattr("leaseforge_control.incidents.rules.find_incidents", lambda *_: (incident,))
+
+    assert "No worker runs this queue Passed over" in await viewer.text("/console/queues")
+    assert "A job is passed over. Newer jobs. Open job" in await viewer.text("/console/queues/default")
+
+
 async def test_row_of_a_new_queue_draws_its_backlog_and_offers_pause_outside_the_menu(operator, viewer, store):
     await store.run(enqueue_job(new_job("echo")))
 

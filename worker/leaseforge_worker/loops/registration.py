@@ -167,6 +167,7 @@ class WorkerRegistration:
             release=self._settings.release,
             queues=tuple(self._queues()),
             has_all_queues=self._settings.queues.every,
+            has_strict_order=self._settings.queues.is_strict,
             types=self._types,
             slots=self._settings.concurrency,
             state=self._state(),

@@ -114,6 +114,8 @@ class WorkerReport(msgspec.Struct, frozen=True):
     """When a quiet worker resumes, as Unix time. 0 if it waits for a command."""
     attempts: RecentAttempts | None = None
     """None for workers of earlier releases. They also ignore the end of a quiet command."""
+    has_strict_order: bool = False
+    """True if it claims from a queue only while the earlier ones in `queues` are empty. False before 1.3.0."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -110,12 +110,11 @@ def _select_names(names: str, known: Sequence[str]) -> Sequence[str]:
 def _compare_headlines(
     bench: Bench, headlines: Sequence[Headline], applications: Sequence[Application], scale: float, rounds: int
 ) -> None:
-    results = {
-        row.name: _run_rounds(
-            row.name, {app.name: partial(run_headline, bench, app, row, scale) for app in applications}, rounds
-        )
-        for row in headlines
-    }
+    results = {}
+    for row in headlines:
+        able = [app for app in applications if app.has_urgent_jobs or not row.is_urgent]
+        runs = {app.name: partial(run_headline, bench, app, row, scale) for app in able}
+        results[row.name] = _run_rounds(row.name, runs, rounds)
     print_rates("jobs/s, own worker commands", results)
 
 

@@ -7,26 +7,32 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from bench.harness.measuring import Figures, percentile, wait_until
 from bench.harness.processes import checkout_environment
 from bench.harness.server import Bench, WorkloadFailed
 from bench.peers.peers import Peer, Program, start_programs
-from bench.peers.programs.protocol import Command
+from bench.peers.programs.protocol import URGENT_GAP_S, Command
 from bench.peers.workloads import check_runs
 from tests.support.leaseforge_processes import ROOT
 
 _PADDING = 172
 """Makes a payload of about 200 bytes."""
 _WARM_UP_JOBS = 5
+_WARM_UP_RUNS = 200
+_SPARE_BACKLOG_S = 5
+"""The backlog lasts this much longer than the urgent jobs should need to arrive."""
 _APPS = "bench.peers.apps"
 
 
 @dataclass(frozen=True, slots=True)
 class Headline:
-    """A workload. `pool` is threads or processes. Without `slots` it measures enqueueing."""
+    """A workload. `pool` is threads or processes. Without `slots` it measures enqueueing.
+
+    With `is_urgent`, its jobs arrive while a backlog keeps all slots busy.
+    """
 
     name: str
     jobs: int
@@ -34,6 +40,7 @@ class Headline:
     pool: str = "threads"
     wait_s: float = 0
     has_results: bool = False
+    is_urgent: bool = False
 
 
 HEADLINES = (
@@ -42,18 +49,24 @@ HEADLINES = (
     Headline("tasks that wait 10 ms, 64 threads", 10_000, slots=64, wait_s=0.01),
     Headline("empty tasks, 2 child processes (isolate=True)", 10_000, slots=2, pool="processes"),
     Headline("enqueue to result", 300, slots=8, has_results=True),
+    Headline("wait of an urgent job beside a backlog", 200, slots=8, wait_s=0.01, is_urgent=True),
 )
 
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """The producer and the worker command of a queue. Slower queues run only a `share` of the jobs."""
+    """The producer and the worker command of a queue. Slower queues run only a `share` of the jobs.
+
+    `urgent_env` applies only to the row with urgent jobs.
+    """
 
     name: str
     producer: list[str]
     worker: Callable[[Headline], list[str]]
     share: float = 1.0
     env: Mapping[str, str] = field(default_factory=dict)
+    has_urgent_jobs: bool = True
+    urgent_env: Mapping[str, str] = field(default_factory=dict)
 
 
 def leaseforge_application(
@@ -65,7 +78,7 @@ def leaseforge_application(
     return Application(
         name,
         [sys.executable, "-m", _APPS, app],
-        lambda row: [*worker, f"--concurrency={row.slots}"],
+        lambda row: [*worker, f"--concurrency={row.slots}", *(["--queues=urgent,default"] if row.is_urgent else [])],
         env=checkout_environment(checkout),
     )
 
@@ -92,8 +105,14 @@ def other_applications(environment: Path) -> dict[str, Application]:
     node = ["node", "bench/peers/apps/for_bullmq.js"]
     node_path = {"NODE_PATH": str(environment / "node_modules")}
     applications = [
-        Application("BullMQ", node, lambda row: [*node, "worker", row.pool, str(row.slots)], env=node_path),
-        python("Dramatiq", 0.3, dramatiq),
+        Application(
+            "BullMQ",
+            node,
+            lambda row: [*node, "worker", row.pool, str(row.slots)],
+            env=node_path,
+            has_urgent_jobs=False,
+        ),
+        replace(python("Dramatiq", 0.3, dramatiq), urgent_env={"dramatiq_worker_timeout": "10"}),
         python("Huey", 0.3, huey),
         python("Celery", 0.1, celery),
     ]
@@ -107,13 +126,18 @@ def run_headline(bench: Bench, application: Application, row: Headline, scale: f
     bench.raw.flushall()
     env = {
         **application.env,
+        **(application.urgent_env if row.is_urgent else {}),
         "BENCH_URL": bench.url,
         "LEASEFORGE_REDIS_URL": bench.url,
         "BENCH_RUNS": str(runs),
         "BENCH_POOL": row.pool,
         "BENCH_WAIT_S": str(row.wait_s),
+        "BENCH_URGENT": str(int(row.is_urgent)),
     }
     jobs = Command("one_by_one", max(10, round(row.jobs * scale * application.share)), padding=_PADDING)
+    urgent = Command("urgent", max(10, round(row.jobs * scale)), padding=_PADDING)
+    if row.is_urgent:
+        jobs = replace(jobs, jobs=round((urgent.jobs * URGENT_GAP_S + _SPARE_BACKLOG_S) * row.slots / row.wait_s))
     with start_programs([Peer(application.name, application.producer, (), env=env)], bench.url) as [producer]:
         if not row.slots:
             producer.call(Command(jobs.name, _WARM_UP_JOBS))
@@ -123,6 +147,8 @@ def run_headline(bench: Bench, application: Application, row: Headline, scale: f
         with _start_worker(application.worker(row), env, bench.folder / "worker.log") as (pid, check):
             if row.has_results:
                 return _wait_for_results(producer, jobs)
+            if row.is_urgent:
+                return _wait_for_urgent_jobs(producer, urgent, runs, jobs.jobs, check)
             return _drain(runs, jobs.jobs, check) | {"memory_mib": _read_memory_mib(pid)}
 
 
@@ -130,6 +156,26 @@ def _wait_for_results(producer: Program, jobs: Command) -> Figures:
     producer.call(Command("results", _WARM_UP_JOBS))
     waits_ms = [wait * 1000 for wait in producer.call(Command("results", jobs.jobs, padding=_PADDING))["waits"]]
     return {"p50_ms": percentile(waits_ms, 50), "p99_ms": percentile(waits_ms, 99)}
+
+
+def _wait_for_urgent_jobs(
+    producer: Program, jobs: Command, runs: Path, backlog: int, check: Callable[[], None]
+) -> Figures:
+    def read_waits_ms() -> list[float]:
+        return [float(wait) * 1000 for wait in re.findall(r"urgent (.+)\n", runs.read_text())]
+
+    def count_other_runs() -> int:
+        return len(re.findall(r"^\d", runs.read_text(), re.MULTILINE))
+
+    wait_until(count_other_runs, _WARM_UP_RUNS, description="tasks have run", check=check)
+    before = count_other_runs()
+    seconds = producer.call(replace(jobs, jobs=_WARM_UP_JOBS + jobs.jobs))["seconds"]
+    if (after := count_other_runs()) >= backlog:
+        raise WorkloadFailed("the backlog ended before the last urgent job arrived")
+    wait_until(lambda: len(read_waits_ms()), _WARM_UP_JOBS + jobs.jobs, description="urgent jobs have run", check=check)
+    waits_ms = read_waits_ms()[_WARM_UP_JOBS:]
+    waits = {"p50_ms": percentile(waits_ms, 50), "p99_ms": percentile(waits_ms, 99)}
+    return waits | {"backlog_per_second": (after - before) / seconds}
 
 
 def _drain(runs: Path, jobs: int, check: Callable[[], None]) -> Figures:

@@ -32,6 +32,16 @@ def test_headlines_run_the_worker_command(tmp_path):
     assert re.search(r"^\| enqueue to result, p50 / p99 ms \| [\d.]+ / [\d.]+ \|$", result.stdout, re.MULTILINE)
 
 
+def test_urgent_jobs_are_measured_beside_a_backlog(tmp_path, monkeypatch):
+    monkeypatch.setattr("bench.peers.headline._SPARE_BACKLOG_S", 15)  # a busy machine delays the urgent jobs
+    options = ["--peers=", "--rounds=1", "--scale=0.05", "--only=urgent", f"--environment={tmp_path}"]
+
+    result = CliRunner().invoke(main, options, catch_exceptions=False)
+
+    assert result.exit_code == 0, result.output
+    assert re.search(r"p50 / p99 ms \| [\d.]+ / [\d.]+ \|\n\| the backlog meanwhile \| [1-9]", result.stdout)
+
+
 @pytest.mark.parametrize(("figure", "ratio"), [("per_second", "2.00 (0.50-4.00)"), ("p50_ms", "0.50 (0.25-2.00)")])
 def test_ratio_is_above_one_where_leaseforge_is_faster(figure, ratio, capsys):
     values = {"Leaseforge": (2, 8, 3), "Huey": (1, 2, 6)}

@@ -1,6 +1,7 @@
 """The producer of the application that the first argument names.
 
 It reads the commands of protocol.py. `results` waits for the result of each job, and replies with these waits.
+`urgent` sends urgent jobs.
 """
 
 import importlib
@@ -20,6 +21,8 @@ for line in sys.stdin:
             if app.call(payload) != payload:
                 sys.exit("the result is wrong")
             waits.append(time.monotonic() - sent)
+        elif command.name == "urgent":
+            app.send_urgent(payload)
         else:
             app.send(payload)
     print(json.dumps({"seconds": time.monotonic() - started, "waits": waits}), flush=True)

@@ -11,7 +11,10 @@ from bench.peers.programs.protocol import Payload
 _broker = RedisBroker(url=common.URL)
 _broker.add_middleware(Results(backend=RedisBackend(url=common.URL)))
 dramatiq.set_broker(_broker)
-send = dramatiq.actor(common.work).send
+send = dramatiq.actor(priority=10)(common.work).send
+if common.IS_URGENT_ROW:
+    # A priority applies only to fetched messages, so urgent ones also need their own queue.
+    send_urgent = dramatiq.actor(queue_name="urgent", priority=0)(common.urgent).send
 _answer = dramatiq.actor(store_results=True)(common.answer)
 
 

@@ -1,12 +1,13 @@
 """Huey. It stores only results that are not None."""
 
-from huey import RedisHuey
+from huey import PriorityRedisHuey, RedisHuey
 
 from bench.peers.apps import common
 from bench.peers.programs.protocol import Payload
 
-huey = RedisHuey("bench", url=common.URL)
+huey = (PriorityRedisHuey if common.IS_URGENT_ROW else RedisHuey)("bench", url=common.URL)
 send = huey.task()(common.work)
+send_urgent = huey.task(priority=10)(common.urgent)
 _answer = huey.task()(common.answer)
 
 

@@ -16,6 +16,12 @@ def work(_ctx: Context, payload: Payload) -> None:
 
 
 @task
+def urgent(_ctx: Context, payload: Payload) -> None:
+    """Records its wait."""
+    common.urgent(payload)
+
+
+@task
 def answer(_ctx: Context, payload: Payload) -> Payload:
     """Returns a result."""
     return common.answer(payload)
@@ -24,6 +30,11 @@ def answer(_ctx: Context, payload: Payload) -> Payload:
 def send(payload: Payload) -> None:
     """Enqueues a job."""
     _client.enqueue(work, payload)
+
+
+def send_urgent(payload: Payload) -> None:
+    """Enqueues a job in the queue that the worker serves first."""
+    _client.enqueue(urgent, payload, queue="urgent")
 
 
 def call(payload: Payload) -> object:

@@ -105,6 +105,7 @@ def test_purge_deletes_the_returned_jobs_that_it_counted(live_queue):
     shown = live_queue.run(get_queue(live_queue.name))
     newer = live_queue.add(key="flood")
     complete(live_queue, running)
+    assert live_queue.raw.zcard(live_queue.key("slots:flood\nreturned")) == 4
 
     live_queue.run(purge_queue(live_queue.name, sequence=shown.sequence, as_of_ms=shown.as_of_ms))
 

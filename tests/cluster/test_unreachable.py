@@ -1,5 +1,6 @@
 """A cluster that is not there is StoreUnavailable like any other server, whatever its client raises."""
 
+import socket
 from collections.abc import Awaitable, Callable
 
 import pytest
@@ -50,3 +51,19 @@ async def test_one_primary_that_may_evict_jobs_makes_the_cluster_unsuitable(clus
             store_sync.check()
     finally:
         last.config_set("maxmemory-policy", "noeviction")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("accepts", [True, False], ids=["no reply", "no connection"])
+async def test_stores_skip_a_silent_address(cluster: OwnCluster, monkeypatch, accepts) -> None:
+    monkeypatch.setattr("random.shuffle", lambda _: None)  # redis-py then asks the addresses in order
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as silent, socket.socket() as backlog:
+        if not accepts:
+            backlog.connect(silent.getsockname())
+        url = cluster.url.replace("://", f"://127.0.0.1:{silent.getsockname()[1]},")
+
+        async with connect(url, retry_s=0.0, timeout_s=5.0) as store:
+            await store.check()
+            assert await store.wait(["q"], timeout_s=1.0) is None  # other calls keep their time
+        with connect_sync(url, retry_s=0.0, timeout_s=3600) as blocking:  # longer than a test may take
+            blocking.check()

@@ -1,5 +1,6 @@
 """Opens redis-py clients for a single server, Sentinel or Cluster. They never retry: the stores do."""
 
+import asyncio
 import ssl
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -17,13 +18,15 @@ from redis.backoff import NoBackoff
 
 from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.model.redis_url import RedisUrl
+from leaseforge.store.retry import CLIENT_ERRORS
 from leaseforge.store.sentinels import AsyncSentinels, SyncSentinels
 
 Client = Any
 """redis-py's clients for one server and for a cluster have no common base class."""
 
-_SENTINEL_TIMEOUTS = {"socket_timeout": 0.5, "socket_connect_timeout": 0.5}
-"""Shorter than the timeout of a call, which must reach the next Sentinel if one hangs."""
+_DISCOVERY_TIMEOUT_S = 0.5
+"""Shorter than the timeout of a call, which must reach the next Sentinel or address of a cluster if one hangs."""
+_DISCOVERY_TIMEOUTS = {"socket_timeout": _DISCOVERY_TIMEOUT_S, "socket_connect_timeout": _DISCOVERY_TIMEOUT_S}
 IS_REDIS_PY_RECENT = redis.VERSION[:2] >= (8, 2)
 """Only then can the pool check a connection that we keep, and a cluster's client leave a node that hangs."""
 _DRIVER = {"driver_info": redis.DriverInfo(lib_version=redis.__version__)} if IS_REDIS_PY_RECENT else {}
@@ -65,8 +68,11 @@ def open_client(classes: ClientClasses, address: RedisUrl, *, timeout_s: float |
     if classes.is_asyncio and address.kind == "cluster":
         options = client.get_connection_kwargs()  # for the nodes that it will find
         options["connection_class"] = _with_tls_reload(options["connection_class"])
-        for node in client.startup_nodes:
+        for node in client.startup_nodes:  # these connections only ask for the slots
             node.connection_class = options["connection_class"]
+            if len(address.hosts) > 1:
+                node.connection_class = _with_mixin(_QuickReply, node.connection_class)
+                node.connection_kwargs["socket_connect_timeout"] = _DISCOVERY_TIMEOUT_S
     elif classes.is_asyncio:
         for part in with_sentinels(client):
             pool = part.connection_pool
@@ -88,10 +94,12 @@ def _create_client(classes: ClientClasses, address: RedisUrl, timeout_s: float |
         **shared,
     }
     if address.kind == "cluster":
-        nodes = [classes.node(host, port) for host, port in address.hosts]
-        return classes.cluster(startup_nodes=nodes, **options)
+        hosts = address.hosts
+        if not classes.is_asyncio and len(hosts) > 1:  # this client reuses their connections, with the timeout of calls
+            hosts = tuple(each for each in hosts if not _is_silent(*each, options)) or hosts
+        return classes.cluster(startup_nodes=[classes.node(host, port) for host, port in hosts], **options)
     if address.kind == "sentinel":
-        sentinel_options = {**_SENTINEL_TIMEOUTS, **_adapt_options(address.sentinel_options()), **shared}
+        sentinel_options = {**_DISCOVERY_TIMEOUTS, **_adapt_options(address.sentinel_options()), **shared}
         sentinel = classes.sentinel(list(address.hosts), sentinel_kwargs=sentinel_options, **options)
         return sentinel.master_for(address.service)
     if address.path is not None:
@@ -100,6 +108,16 @@ def _create_client(classes: ClientClasses, address: RedisUrl, timeout_s: float |
         return classes.single(unix_socket_path=address.path, **options)
     host, port = address.hosts[0]
     return classes.single(host=host, port=port, **options)
+
+
+def _is_silent(host: str, port: int, options: dict[str, Any]) -> bool:
+    """Returns whether a server does not answer in time. Other errors are left to the client, which reports them."""
+    try:
+        with redis.Redis(host, port, **options | _DISCOVERY_TIMEOUTS) as client:
+            client.ping()
+    except CLIENT_ERRORS as error:
+        return isinstance(error, redis.TimeoutError)
+    return False
 
 
 def _adapt_options(options: dict[str, Any]) -> dict[str, Any]:
@@ -151,6 +169,17 @@ class _CheckedSend:
             raise redis.ConnectionError("Connection closed") from error
 
 
+class _QuickReply:
+    """Mixin for asyncio connections. On Python 3.11, `socket_timeout` would lose a cancellation during a send."""
+
+    async def read_response(self, *args: Any, **options: Any) -> Any:
+        try:
+            async with asyncio.timeout(_DISCOVERY_TIMEOUT_S):
+                return await super().read_response(*args, **options)  # type: ignore[misc]
+        except TimeoutError:
+            raise redis.TimeoutError(f"no reply within {_DISCOVERY_TIMEOUT_S} s") from None
+
+
 class _WithPort:
     """Mixin for blocking connections to a Unix socket. The metrics of redis-py 7.2.0 read their port."""
 
@@ -172,7 +201,8 @@ class _ReloadingTls:
         paths = (tls.certfile, tls.keyfile, tls.ca_certs, ssl.get_default_verify_paths().cafile)
         options, versions = (paths, tls.cert_reqs, tls.check_hostname), [_read_version(path) for path in paths if path]
         loaded_versions, tls.context = self._contexts.get(options, (None, None))
-        if loaded_versions != versions:
+        # A program may delete its temporary files after the first connection.
+        if tls.context is None or (loaded_versions != versions and None not in versions):
             tls.context = None
             self._contexts[options] = versions, tls.get()  # before the short timeout of a Sentinel starts
         await super()._connect()  # type: ignore[misc]

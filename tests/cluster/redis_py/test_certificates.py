@@ -121,6 +121,18 @@ async def test_each_reconnect_reads_the_files(topology, certificates, tmp_path):
                 await wait_for_outcome(store, "^ok")
 
 
+@pytest.mark.parametrize("name", ["ca", "cert", "key"])
+async def test_async_store_keeps_the_certificates_of_a_deleted_file(name, node, certificates):
+    url = certificates.url(f"redis://127.0.0.1:{node.announced_port}")
+    async with aclosing(open_store("async", url, timeout_s=30.0)) as store:
+        assert await call(store) == "ok"
+
+        getattr(certificates, name).unlink()
+        close_connections(node)
+
+        assert await call(store) == "ok"
+
+
 @pytest.mark.parametrize("kind", ["sync", "async"])
 @pytest.mark.parametrize("options", ["ca_certs={ca}&certfile={both}", "cert_reqs=none&certfile={cert}&keyfile={key}"])
 async def test_tls_options_mean_the_same_in_each_version(kind, options, node, certificates, tmp_path):

@@ -53,7 +53,7 @@ class JobRequest(Struct, frozen=True, forbid_unknown_fields=True):
 
     type: Annotated[str, Meta(examples=["send_email"])]
     payload: Annotated[Raw | UnsetType, Meta(examples=[{"to": "ada@example.com"}])] = UNSET
-    queue: Annotated[str, Meta(examples=["mail"])] = "default"
+    queue: Annotated[str | UnsetType, Meta(examples=["mail"], extra_json_schema={"default": "default"})] = UNSET
     priority: int = 0
     max_attempts: int | None = None
     delay_seconds: Annotated[float, Meta(ge=0, le=limits.MAX_DELAY_MS / 1000)] | None = None
@@ -95,10 +95,11 @@ class BulkResult(Struct, frozen=True):
 
 
 class EnqueueManyResponse(Struct, frozen=True):
-    """Ids and results in the order of the request."""
+    """Ids and results in the order of the request. `warning` is that of the first job that has one."""
 
     ids: list[str]
     results: list[BulkResult]
+    warning: str | UnsetType = UNSET
 
 
 class RetryRequest(Struct, frozen=True, forbid_unknown_fields=True):
@@ -208,7 +209,7 @@ def job_from(
         job = new_job(
             request.type,
             payload,
-            queue=request.queue,
+            queue="default" if request.queue is UNSET else request.queue,
             priority=request.priority,
             delay_ms=_ms(request.delay_seconds) or 0,
             at=request.scheduled_at,

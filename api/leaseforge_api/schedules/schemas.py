@@ -124,7 +124,7 @@ class ScheduleResponse(Struct, frozen=True):
     """A schedule with its next five due times and its last runs, newest first.
 
     While a worker has it in its code (`declared`), it cannot be replaced or deleted. `late_seconds` is set when the
-    next run has waited more than a minute for a worker.
+    next run has waited more than a minute for a worker. Saving a job without a queue can cause a `warning`.
     """
 
     name: str
@@ -148,6 +148,7 @@ class ScheduleResponse(Struct, frozen=True):
     next_runs: list[Instant]
     runs: list[RunResponse]
     hidden_fields: HiddenFields | UnsetType = UNSET
+    warning: str | UnsetType = UNSET
 
 
 def schedule_response(info: ScheduleInfo, *, with_payload: bool) -> ScheduleResponse:

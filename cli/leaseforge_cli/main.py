@@ -11,6 +11,7 @@ from typing import Any, NoReturn, cast
 import click
 
 from leaseforge.model.hints import similar_name
+from leaseforge.model.setting_names import warn_of_misspelled_settings
 from leaseforge_cli.exit_codes import ExitCode, explain
 
 # heading -> name -> (module:function, help text), in the order of `--help`. Listed here so that a command imports only
@@ -107,11 +108,17 @@ _NO_ARGUMENTS: Any = getattr(click.exceptions, "NoArgsIsHelpError", ())
 """Older versions of click print the help themselves."""
 
 
-def main(arguments: Sequence[str] | None = None) -> NoReturn:
-    """Runs a command line and exits. Entry point of the `leaseforge` script."""
+def main(arguments: Sequence[str] | None = None, *, has_parent: bool = False) -> NoReturn:
+    """Runs a command line and exits. Entry point of the `leaseforge` script.
+
+    With `has_parent`, another command has started this one, and has already checked the environment.
+    """
     if os.getpid() == 1:
         # A container's first process gets SIGTERM only if it has a handler. Commands set theirs after their imports.
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
+    words = sys.argv[1:] if arguments is None else arguments
+    if not has_parent and "--parent-fd" not in words:
+        warn_of_misspelled_settings()
     try:
         result = leaseforge.main(args=arguments, prog_name="leaseforge", standalone_mode=False)
     except click.ClickException as error:
@@ -130,8 +137,12 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     except Exception as error:
         if os.environ.get("LEASEFORGE_TRACEBACK"):
             traceback.print_exc()
-        words = sys.argv[1:] if arguments is None else arguments
         message, code = explain(error, command=words[0].lower() if words else "")
         click.echo(f"leaseforge: {message}", err=True)
+        if code in (ExitCode.SETTINGS, ExitCode.STORE_UNAVAILABLE):
+            from leaseforge_cli.dev.exports import advise_on_exports  # most commands need no engine
+
+            if advice := advise_on_exports(error):
+                click.echo(advice, err=True)
         sys.exit(code)
     sys.exit(result if isinstance(result, int) else ExitCode.OK)

@@ -18,6 +18,7 @@ import leaseforge_console
 import leaseforge_control
 import leaseforge_worker
 from leaseforge.model.config import Setting, declared_settings
+from leaseforge.model.setting_names import PREFIX, SETTINGS, find_intended_setting
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_worker.queue_order import QueueSelection
 
@@ -152,3 +153,20 @@ def test_the_worker_processes_of_the_example_leave_the_ports_of_gateway_and_jour
     processes = int(re.findall(r"--processes (\d+)", page)[0])
 
     assert {8080, 8083, 8084}.isdisjoint(range(first, first + processes + 1))
+
+
+def test_the_check_for_misspelled_names_knows_every_setting() -> None:
+    declared = {name: found[0].setting for name, found in declarations().items() if name.startswith(PREFIX)}
+    files = {f"{name}_FILE" for name, setting in declared.items() if setting.secret}
+
+    assert {PREFIX + name for name in SETTINGS} == declared.keys() | files, "update leaseforge/model/setting_names.py"
+
+
+def test_no_variable_of_a_shipped_file_looks_misspelled() -> None:
+    root = DOCUMENT.parents[2]
+    files = [root / "Makefile", *(path for name in ("deploy", "examples", "docs") for path in (root / name).rglob("*"))]
+    texts = [path.read_bytes() for path in files if path.is_file()]
+    names = {name.decode() for text in texts for name in re.findall(rb"LEASEFORGE_\w*[A-Z]\b", text)}
+
+    assert len(names) > 50
+    assert [name for name in names if find_intended_setting(name)] == []

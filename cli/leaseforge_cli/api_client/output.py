@@ -109,6 +109,12 @@ def print_fields(fields: Mapping[str, object]) -> None:
         click.echo(f"{name.ljust(width)}  {text}")
 
 
+def print_warning(reply: dict[str, Any]) -> None:
+    """Prints the `warning` of a response to standard error, if it has one."""
+    if "warning" in reply:
+        click.echo(f"warning: {cell(reply['warning'])}", err=True)
+
+
 def cell(value: object) -> str:
     """Formats a value as one line of text."""
     if value is None:

@@ -13,7 +13,7 @@ from leaseforge.model import limits
 from leaseforge.model.config import seconds
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.files import read_json, read_payload
-from leaseforge_cli.api_client.output import SettingType, cell, json_option, parse_time, print_json
+from leaseforge_cli.api_client.output import SettingType, cell, json_option, parse_time, print_json, print_warning
 
 DELAY = SettingType(seconds(0, limits.MAX_DELAY_MS / 1000))
 TIMEOUT = SettingType(seconds(0.001, limits.MAX_TIMEOUT_MS / 1000))
@@ -33,9 +33,9 @@ def _parse_cost(text: str) -> float:
 
 class _EnqueueCommand(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Warns of a value after a flag, because it becomes the payload."""
+        """Warns of `--ordered false`, because the value becomes the payload. After `--json`, a payload is usual."""
         for flag, value in pairwise(args):
-            if flag in ("--ordered", "--json") and value in ("true", "false", "0"):
+            if flag == "--ordered" and value in ("true", "false"):
                 fix = "To turn the flag off, leave it out. Otherwise put the payload before it"
                 click.echo(f"warning: {flag} takes no value, so it is on, and the payload is {value}. {fix}", err=True)
         return super().parse_args(ctx, args)
@@ -106,6 +106,7 @@ def enqueue(type: str, payload: str, idempotency_key: str | None, as_json: bool,
         # The key makes retries safe.
         response = client.send("POST", "jobs", body=request, key=idempotency_key or str(uuid.uuid4()))
     job = response.json()
+    print_warning(job)
     if as_json:
         print_json(job)
         return
@@ -130,4 +131,6 @@ def batch(request: str, add_to: str | None, idempotency_key: str | None) -> None
     path = "batches" if add_to is None else f"batches/{segment(add_to)}/jobs"
     with api_client() as client:
         response = client.send("POST", path, body=body, key=idempotency_key or str(uuid.uuid4()))
-    click.echo(add_to or response.json()["id"])
+    reply = {"id": add_to} if add_to else response.json()
+    print_warning(reply)
+    click.echo(reply["id"])

@@ -26,6 +26,7 @@ from leaseforge_cli.api_client.output import (
     print_json,
     print_page,
     print_table,
+    print_warning,
     reason_option,
     yes_option,
 )
@@ -159,7 +160,9 @@ def save(name: str, type: str | None, payload: str, as_json: bool, **options: An
     elif job:
         raise click.UsageError("give TYPE to set options of the job")
     with api_client() as client:
-        _print_summary(client.send("PUT", f"schedules/{segment(name)}", body=request).json(), as_json=as_json)
+        saved = client.send("PUT", f"schedules/{segment(name)}", body=request).json()
+    print_warning(saved)
+    _print_summary(saved, as_json=as_json)
 
 
 @schedules.command()

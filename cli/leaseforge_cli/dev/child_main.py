@@ -12,4 +12,4 @@ from leaseforge_worker.processes.parent_link import ParentChannel
 
 if __name__ == "__main__":
     ParentChannel(int(sys.argv[1])).stop_on_exit(lambda: os.kill(os.getpid(), signal.SIGTERM))
-    main(sys.argv[2:])
+    main(sys.argv[2:], has_parent=True)

@@ -16,7 +16,7 @@ from leaseforge.model.config import read_settings
 from leaseforge.store.async_store import Store, connect
 from leaseforge_api.settings import HttpSettings, ServerSettings
 from leaseforge_cli.dev import shop
-from leaseforge_cli.dev.data_folder import DataFolder
+from leaseforge_cli.dev.data_folder import DataFolder, is_in_use, mark_in_use
 from leaseforge_cli.dev.demo_load import close_shop, run_demo_load
 from leaseforge_cli.dev.first_login import (
     Login,
@@ -80,8 +80,13 @@ def dev(modules: tuple[str, ...], app: str | None, data_dir: Path, load: bool | 
         changes = watch_python_files(Path.cwd())
         if not os.environ.get(DRAIN):
             settings = replace(settings, drain_s=RELOAD_DRAIN_S)
+    if is_in_use(data_dir):
+        fix = "Stop it first: two workers on one Redis take each other's jobs"
+        click.echo(f"warning: `leaseforge dev` already runs in this folder. {fix}", err=True)
     check_free(read_settings(HttpSettings, os.environ).api_addr)
-    asyncio.run(_run(settings, DataFolder(data_dir), WorkerCode(arguments, changes)))
+    folder = DataFolder(data_dir)
+    with mark_in_use(folder.path):
+        asyncio.run(_run(settings, folder, WorkerCode(arguments, changes)))
 
 
 async def _run(settings: DevSettings, folder: DataFolder, code: WorkerCode) -> None:

@@ -1,9 +1,11 @@
 """Files that `leaseforge dev` keeps between starts, readable only by their owner."""
 
+import fcntl
 import os
 import secrets
 import shutil
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from leaseforge.model.typed_text import decode_text
@@ -83,3 +85,28 @@ class DataFolder:
         with os.fdopen(descriptor, "w", encoding="utf-8") as opened:
             opened.write(text + "\n")
         return text
+
+
+@contextmanager
+def mark_in_use(path: Path) -> Iterator[None]:
+    """Holds a shared lock on the data folder. The operating system also releases it after a kill."""
+    with ExitStack() as cleanup:
+        with suppress(OSError):  # some file systems have no locks
+            _lock(path, fcntl.LOCK_SH, cleanup)
+        yield
+
+
+def is_in_use(path: Path) -> bool:
+    """Returns whether another `leaseforge dev` runs with this data folder."""
+    try:
+        with ExitStack() as cleanup:
+            _lock(path, fcntl.LOCK_EX | fcntl.LOCK_NB, cleanup)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
+
+
+def _lock(path: Path, mode: int, cleanup: ExitStack) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    cleanup.callback(os.close, descriptor)
+    fcntl.flock(descriptor, mode)

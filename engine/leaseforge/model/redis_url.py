@@ -86,6 +86,14 @@ class RedisUrl:
             "tls_options": self.tls_options,
         }
 
+    def has_database_of(self, url: str) -> bool:
+        """Returns whether `url` names the same database. Credentials and options may differ."""
+        return self._locate() == parse_redis_url(url)._locate()
+
+    def _locate(self) -> tuple[object, ...]:
+        hosts = {("localhost" if host in ("127.0.0.1", "::1") else host.lower(), port) for host, port in self.hosts}
+        return self.kind, hosts, self.path, self.service, self.db
+
     def __hash__(self) -> int:
         return hash((self.kind, self.hosts, self.path, self.db))
 

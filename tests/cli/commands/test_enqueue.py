@@ -1,12 +1,14 @@
 """A job from the command line."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from leaseforge import Members
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.store.sync_store import SyncStore
+from leaseforge_cli.api_client.client import ApiClient
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Api, Run
 
@@ -96,6 +98,8 @@ def test_a_batch_is_created_and_extended(run: Run, api_store: SyncStore) -> None
     [
         (["--ordered", "false"], False, "--ordered takes no value"),
         (["false", "--ordered"], False, ""),
+        (["--ordered", "--json", "0"], 0, ""),
+        (["--ordered", "--json", "false"], False, ""),
         (["--ordered", "--unique-ttl", "60"], None, "no effect without --unique-key"),
     ],
 )
@@ -105,3 +109,11 @@ def test_value_with_another_meaning_only_warns(run: Run, arguments, payload, war
     job = run("jobs", "show", result.json()["id"], "--json").json()
     assert (job["ordered"], job["payload"]) == (True, payload)
     assert (bool(result.err), warning in result.err) == (bool(warning), True)
+
+
+def test_warning_of_the_server_is_printed(run: Run, monkeypatch) -> None:
+    reply = SimpleNamespace(status=201, json=lambda: {"id": "7", "warning": "Name the task's queue"})
+    monkeypatch.setattr(ApiClient, "send", lambda *_, **__: reply)
+
+    for result in (run("enqueue", "welcome"), run("batch", "{}")):
+        assert (result.out, result.err) == ("7\n", "warning: Name the task's queue\n")

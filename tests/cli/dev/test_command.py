@@ -310,6 +310,18 @@ def test_a_mistake_is_reported_in_one_line(
     assert said in line
 
 
+@pytest.mark.slow
+def test_second_dev_in_a_folder_warns_before_the_advice_on_its_port_and_still_starts(development: Development) -> None:
+    first = development.start(LEASEFORGE_CONCURRENCY="2")
+
+    refused = development.start(wait_for="is in use")
+    second = development.start(LEASEFORGE_API_ADDR=f"127.0.0.1:{free_port()}")
+
+    assert re.search("already runs in this folder.*is in use", refused.output(), re.DOTALL)
+    assert ["already runs in this folder" in each.output() for each in (first, second)] == [False, True]
+    assert first.output().count("Did you mean") == 1
+
+
 def test_a_port_in_use_is_reported_before_anything_is_started(
     run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

@@ -1,0 +1,58 @@
+"""Warns of environment variables that look like misspelled settings.
+
+The names are listed here, because a process imports only its own settings. A test compares them with the declarations.
+"""
+
+import difflib
+import os
+import re
+from functools import cache
+
+from leaseforge.model.mistakes import warn_once
+
+PREFIX = "LEASEFORGE_"
+_PLAIN = """
+    ADMIN_USER ALERT_PRIVATE_HOSTS API_ADDR API_URL AUDIT_KEEP AUTH_TTL BATCH_SIZE BREAK_GLASS DEMO_LOAD
+    DRAIN_SECONDS EAGER EAGER_COPIES_VARIABLES ENVIRONMENT GATEWAY_ADDR GATEWAY_AUTH GATEWAY_CLIENT_CA
+    GATEWAY_TLS_CERT GATEWAY_TLS_KEY JOURNAL_KEEP LEASE_SECONDS LOG_FORMAT LOG_LEVEL LOG_TRACEBACKS MAX_RETRY_DELAY
+    METRICS_ADDR OIDC_ADMIN_EMAILS OIDC_ADMIN_GROUPS OIDC_ALLOWED_HOSTS OIDC_CLIENT_ID OIDC_DEFAULT_ROLE
+    OIDC_END_SESSION OIDC_GROUPS_CLAIM OIDC_ISSUER OIDC_LOGIN_INTERVAL OIDC_OPERATOR_EMAILS OIDC_OPERATOR_GROUPS
+    OIDC_PROVIDER_NAME OIDC_QUEUE_GROUPS OIDC_REDIRECT_URL OIDC_RETURN_URLS OIDC_SCOPES OIDC_TRUST_EMAIL
+    PASSWORD_LOGIN RELEASE RETRY_DELAY ROOT_PATH SESSION_IDLE SESSION_TTL STOP_DELAY STOP_TIMEOUT_SECONDS TRACE_URL
+    TRUSTED_PROXIES WEB_URL WORKER_CONCURRENCY WORKER_GUARDED_QUEUES WORKER_MAX_JOBS WORKER_MAX_MEMORY_MB
+    WORKER_PROCESSES WORKER_QUEUES WORKER_UVLOOP
+"""
+_SECRETS = """
+    ADMIN_PASSWORD AUTH_SECRET METRICS_TOKEN OIDC_CLIENT_SECRET PG_DSN REDIS_URL TOKEN USERS
+"""
+SETTINGS = frozenset((*_PLAIN.split(), *_SECRETS.split(), *(f"{name}_FILE" for name in _SECRETS.split())))
+"""The names without their prefix."""
+
+_OTHER_USES = re.compile(
+    r"TRACEBACK|BACKOFF_(BASE|CAP)|OIDC_ALLOWED_ORIGINS"  # for bug reports, and old spellings
+    r"|TASKS|WORKERS|(GATEWAY_)?BIND|(SERVER|WORKER|GATEWAY)_(IMAGE|MEMORY)"  # the Compose file
+    r"|(\w+_)?(SERVICE_(HOST|PORT\w*)|PORT(_\d+_\w+)?)"  # Kubernetes sets these for each service named leaseforge-*
+)
+_MIN_SIMILARITY = 0.7
+
+
+def find_intended_setting(variable: str) -> str | None:
+    """Returns the setting that is close to a variable that nothing reads."""
+    if not variable.upper().startswith(PREFIX):
+        return None
+    name = variable.upper().removeprefix(PREFIX)
+    if (variable.isupper() and name in SETTINGS) or _OTHER_USES.fullmatch(name):
+        return None
+    if name.startswith("REDIS_"):  # the URL has the host, the password and all else
+        return f"{PREFIX}REDIS_URL"
+    longer = [each for each in SETTINGS if f"_{name}_" in f"_{each}_"]
+    similar = difflib.get_close_matches(name, longer or SETTINGS, n=1, cutoff=0 if longer else _MIN_SIMILARITY)
+    return PREFIX + similar[0] if similar else None
+
+
+@cache
+def warn_of_misspelled_settings() -> None:
+    """Checks the environment once in a process. A value may be a secret, so it is never shown."""
+    for variable in sorted(os.environ):
+        if intended := find_intended_setting(variable):
+            warn_once(f"{variable} is not a setting, and has no effect. Did you mean {intended}?")

@@ -4,7 +4,8 @@ import asyncio
 import contextlib
 import inspect
 import time
-from contextvars import ContextVar
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypedDict
@@ -70,7 +71,7 @@ def catches_the_class():
 
 def suppresses_retry():
     with contextlib.suppress(Exception):
-        fail(Retry(after=5))
+        raise Retry(after=5)
 
 
 def catches_retry_and_continues():
@@ -112,37 +113,36 @@ def waits_for_milliseconds():
         (waits_for_milliseconds, "retrying", "waits at most 30 days"),
     ],
 )
-def test_exception_without_its_effect_warns(body, state, advice):
-    with capture_logs() as logs:
-        result = run_task(task(body).job())
+def test_exception_without_its_effect_warns(caplog, body, state, advice):
+    result = run_task(task(body).job())
 
     [line] = result.log
     assert (result.state, advice in line) == (state, True)
-    assert [f"warning: {each}" for each in advice_in(logs)] == [line]
+    assert caplog.messages == [line.replace("warning:", f"task '{body.__name__}':")]
 
 
 def handles_retry():
     try:
-        fail(Retry())
+        raise Retry
     except Retry:
         return "from the cache"
 
 
 def handles_an_alias():
     try:
-        fail(TryLater())
+        raise TryLater
     except TryLater:
         return "from the cache"
 
 
 def handles_a_tuple():
     with contextlib.suppress(*EXPECTED):
-        fail(RateLimited())
+        raise RateLimited
 
 
 def inspects_the_error():
     try:
-        fail(Continue())
+        raise Continue
     except Exception as error:
         return isinstance(error, leaseforge.Continue)
 
@@ -186,9 +186,49 @@ async def continues_in_two_branches():
         group.create_task(branch())
 
 
+async def call_busy_api():
+    raise Retry(after=5)
+
+
+async def inspects_gathered_results():
+    results = await asyncio.gather(call_busy_api(), call_busy_api(), return_exceptions=True)
+    return [isinstance(result, Retry) for result in results]
+
+
+async def handles_a_group():
+    try:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(call_busy_api())
+    except* Retry:
+        pass
+
+
+def inspects_a_future():
+    with ThreadPoolExecutor() as pool:
+        return isinstance(pool.submit(copy_context().run, waits_briefly).exception(), Retry)
+
+
+def waits_briefly():
+    raise Retry(after=5)
+
+
+async def inspects_what_a_helper_has_caught():
+    async def settle(call):
+        try:
+            return await call
+        except Exception as error:
+            return error
+
+    return isinstance(await settle(call_busy_api()), Retry)
+
+
 @pytest.mark.parametrize(
     "body",
     [
+        inspects_gathered_results,
+        handles_a_group,
+        inspects_a_future,
+        inspects_what_a_helper_has_caught,
         handles_retry,
         handles_an_alias,
         handles_a_tuple,
@@ -201,11 +241,9 @@ async def continues_in_two_branches():
         continues_in_two_branches,
     ],
 )
-def test_deliberate_use_of_an_exception_gets_no_warning(body):
-    with capture_logs() as logs:
-        assert run_task(task(body).job()).log == ()
-
-    assert logs == []
+def test_deliberate_use_of_an_exception_gets_no_warning(caplog, body):
+    assert run_task(task(body).job()).log == ()
+    assert caplog.messages == []
 
 
 @task
@@ -234,13 +272,13 @@ def test_each_job_has_the_warning_and_the_worker_logs_it_once_for_each_task(clie
     assert sorted(line["type"] for line in logs if line["event"] == "task_warning") == ["child", "coroutine", "thread"]
 
 
-def test_eager_mode_logs_the_warning_once():
+def test_eager_mode_logs_the_warning_once_and_prints_nothing(caplog, capsys):
     swallows = task(catches_continue)
 
-    with capture_logs() as logs:
-        EagerClient().enqueue_many([swallows.job(), swallows.job()])
+    EagerClient().enqueue_many([swallows.job(), swallows.job()])
 
-    assert [(line["event"], line["type"]) for line in logs] == [("task_warning", "catches_continue")]
+    assert [(line.name, "'catches_continue'" in line.message) for line in caplog.records] == [("leaseforge", True)]
+    assert capsys.readouterr().out == ""
 
 
 def test_subclass_of_permanent_failure_may_call_the_constructor_of_each_base():
@@ -292,6 +330,64 @@ def test_wrong_argument_of_an_exception_names_the_fix(mistake, advice):
 def test_signature_of_an_exception_has_only_its_keywords(cls):
     """With `**keywords: Never`, Pyright refuses `Retry(**options)` for a TypedDict."""
     assert all(each.kind is not each.VAR_KEYWORD for each in inspect.signature(cls).parameters.values())
+
+
+# A call that stores no job
+
+
+def test_call_of_a_task_with_options_warns_once_and_still_runs(caplog):
+    send = task(name="send")(lambda text: text)
+
+    assert (send("x"), caplog.messages) == ("x", [])
+    assert [send.using(delay=60)("x") for _ in range(2)] == ["x", "x"]
+    assert [".enqueue(" in message for message in caplog.messages] == [True]
+
+
+# A wait that holds a slot
+
+
+@task
+def waits_in_thread(job_id: str, timeout: float, url: str | None = None):
+    with Client(url) if url else contextlib.nullcontext(leaseforge.default_client()) as client:
+        try:
+            return client.wait(job_id, timeout=timeout).state
+        except TimeoutError as error:
+            return str(error)
+
+
+@task(isolate=True)
+def waits_in_child(job_id: str, timeout: float):
+    return waits_in_thread(job_id, timeout)
+
+
+@pytest.mark.parametrize(
+    ("waits", "queues", "timeout", "warns"),
+    [
+        (waits_in_thread, "default,mail", 0.1, True),
+        (waits_in_thread, "*", 0.1, True),
+        (waits_in_child, "default,mail", 0.1, True),
+        (waits_in_thread, "default", 0.1, False),
+        (waits_in_thread, "default,mail", 0, False),
+    ],
+)
+def test_wait_for_a_job_of_the_same_worker_warns(client, caplog, waits, queues, timeout, warns):
+    job = waits.enqueue(client.enqueue("send", queue="mail", delay=3600).id, timeout)
+
+    Worker([waits], queues=queues).run_until_idle(timeout=60)
+
+    assert ("Steps().call" in job.result()) == warns
+    assert caplog.text.count("holds its slot") == (warns and waits is waits_in_thread)  # a child has its own log
+
+
+def test_wait_for_an_ended_job_or_one_in_another_redis_gets_no_warning(client, caplog, databases):
+    ended = client.enqueue("send", delay=3600)
+    client.cancel(ended)
+    with Client(other_url := databases.clean_database()) as other:
+        jobs = waits_in_thread.enqueue(ended.id, 30), waits_in_thread.enqueue(other.enqueue("send").id, 0.1, other_url)
+
+    Worker([waits_in_thread]).run_until_idle(timeout=60)
+
+    assert (jobs[0].result(), "is still ready" in jobs[1].result(), caplog.messages) == ("cancelled", True, [])
 
 
 # A return after a stop request
@@ -498,11 +594,22 @@ async def test_worker_warns_if_its_retry_delay_is_cut(redis_url, caplog, delay_s
     assert caplog.text.count("Raise LEASEFORGE_MAX_RETRY_DELAY") == warnings
 
 
-@pytest.mark.parametrize(("variable", "warnings"), [("", 1), ("redis://jobs", 0)])
-def test_configured_url_that_a_worker_ignores_warns(monkeypatch, caplog, variable, warnings):
-    monkeypatch.setattr(url, "configured_url", "redis://shop")
+@pytest.mark.parametrize(
+    ("configured", "variable", "warnings"),
+    [
+        ("rediss://shop", "", 1),
+        ("redis://localhost:6379/1", "", 1),
+        ("redis://localhost:6380/0", "", 1),
+        ("rediss://shop", "rediss://jobs", 0),
+        ("redis://localhost:6379/0", "", 0),
+        ("redis://LOCALHOST", "", 0),
+        ("redis://[::1]/0?protocol=2", "", 0),
+    ],
+)
+def test_configured_url_that_a_worker_ignores_warns(monkeypatch, caplog, configured, variable, warnings):
+    monkeypatch.setattr(url, "configured_url", configured)
     monkeypatch.setenv("LEASEFORGE_REDIS_URL", variable)
 
-    url.warn_if_ignored(variable or "redis://default")
+    url.warn_if_ignored(variable or "redis://127.0.0.1:6379/0")
 
     assert caplog.text.count("ignores configure(url=...)") == warnings

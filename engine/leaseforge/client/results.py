@@ -16,8 +16,9 @@ from leaseforge.model.job_request import JobOrId
 from leaseforge.model.jobs import ENDED, Job, JobRef, JobState, Seconds
 from leaseforge.model.mistakes import warn_once
 from leaseforge.model.payloads import decode_result
+from leaseforge.model.redis_url import RedisUrl
 from leaseforge.store.call import Plan
-from leaseforge.tasks.current import current_context
+from leaseforge.tasks.current import current_context, running_attempt
 from leaseforge.tasks.definition import AnyTask, Task
 
 FIRST_PAUSE_S = 0.05
@@ -70,37 +71,62 @@ def has_running_loop() -> bool:
 
 
 @contextmanager
-def blocking_wait() -> Iterator[None]:
-    """Explains a blocking wait in an `async def` task. It is not refused, because another worker may run the job."""
-    ctx = current_context(required=False)
-    advice = _warn_of_blocking(ctx.job.type) if ctx is not None and has_running_loop() else ""
+def blocking_wait(address: RedisUrl, timeout: Seconds | None) -> Iterator[Callable[[Job], bool]]:
+    """Explains a blocking wait in a task. It is not refused, because another worker may run the job.
+
+    Yields the condition to wait for. The advice is logged at once, because a wait without a timeout may never end.
+    """
+    advice = ""
+    if (ctx := current_context(required=False)) is not None and has_running_loop():
+        fix = "Use `await job.aresult()` or `AsyncSteps.call`"
+        advice = f"task '{ctx.job.type}' blocks its event loop while it waits. {fix}"
+        warn_once(advice)
+
+    def is_done(job: Job) -> bool:
+        nonlocal advice
+        if has_ended(job):
+            return True
+        if ctx is not None and not advice and (timeout is None or timeout) and _is_served_here(job.queue, address):
+            advice = (
+                f"task '{ctx.job.type}' holds its slot while it waits for a job in a queue of the same worker. "
+                "If all slots wait, no job runs. Use `Steps().call`, which frees the slot"
+            )
+            warn_once(advice)
+        return False
+
     try:
-        yield
+        yield is_done
     except TimeoutError as error:
         if advice:
             error.args = (f"{str(error).partition(':')[0]}: {advice}",)
         raise
 
 
-def _warn_of_blocking(job_type: str) -> str:
-    """Logs the advice once for each task, because a wait without a timeout may never end."""
-    advice = f"task '{job_type}' blocks its event loop while it waits. Use `await job.aresult()` or `AsyncSteps.call`"
-    warn_once(advice)
-    return advice
+def _is_served_here(queue: str, address: RedisUrl) -> bool:
+    """Returns whether the worker of the running attempt serves this queue of this Redis."""
+    _, worker_url, queues = running_attempt.get()
+    return (queue in queues or "*" in queues) and worker_url is not None and address.has_database_of(worker_url)
 
 
-def wait_for_end(job: JobOrId, timeout: Seconds | None) -> Plan[Job]:
+def has_ended(job: Job) -> bool:
+    """Returns whether a job is completed, dead or cancelled."""
+    return job.state in ENDED
+
+
+def wait_for_end(job: JobOrId, timeout: Seconds | None, until: Callable[[Job], bool] = has_ended) -> Plan[Job]:
     """Returns a job with its content when it has ended."""
-    return (yield from JobPoller(job, timeout).poll(lambda current: current.state in ENDED))
+    return (yield from JobPoller(job, timeout).poll(until))
 
 
-def wait_for_result(job: JobOrId, task: AnyTask | None, timeout: Seconds | None) -> Plan[Any]:
+def wait_for_result(
+    job: JobOrId, task: AnyTask | None, timeout: Seconds | None, until: Callable[[Job], bool] = has_ended
+) -> Plan[Any]:
     """Returns the decoded result of a job when it has completed. Raises JobFailed."""
     if not isinstance(task, Task | None):
         raise BadInput([FieldProblem("task", "must be a function with @task; pass a timeout as timeout=...")])
     if task is None and isinstance(job, JobRef):
         task = job.task
-    return read_result((yield from wait_for_end(job, timeout)), task)
+    return read_result((yield from wait_for_end(job, timeout, until)), task)
 
 
 def read_result(ended: Job, task: AnyTask | None) -> Any:

@@ -133,13 +133,13 @@ class Client:
 
         Raises JobFailed if the job is dead or cancelled, and TimeoutError after `timeout`. A timeout cancels nothing.
         """
-        with results.blocking_wait():
-            return self.run(results.wait_for_result(job, task, timeout))
+        with results.blocking_wait(self.store.address, timeout) as until:
+            return self.run(results.wait_for_result(job, task, timeout, until))
 
     def wait(self, job: JobOrId, /, *, timeout: Seconds | None = None) -> Job:
         """Waits until a job is completed, dead or cancelled, and returns it. Raises TimeoutError after `timeout`."""
-        with results.blocking_wait():
-            return self.run(results.wait_for_end(job, timeout))
+        with results.blocking_wait(self.store.address, timeout) as until:
+            return self.run(results.wait_for_end(job, timeout, until))
 
     def watch(self, job: JobOrId, /, *, timeout: Seconds | None = None) -> Iterator[Job]:
         """Yields a job now, and again when it or its progress has changed, until it has ended.

@@ -76,12 +76,14 @@ def _is_discarded(error: Exception) -> bool:
 
 
 def _is_caught_by_accident(error: Exception) -> bool:
-    """True if the function that has caught the exception does not ask for its class, as `except Retry` would."""
-    if (traceback := error.__traceback__) is None:
+    """True if one function has raised the exception, has returned anyway, and has no `except Retry` or the like.
+
+    An exception that has left its function may have been examined anywhere, as in the results of `asyncio.gather`.
+    """
+    if (traceback := error.__traceback__) is None or traceback.tb_next is not None:
         return False
     frame = traceback.tb_frame
-    is_ours = str(frame.f_globals.get("__name__")).partition(".")[0] in ("leaseforge", "leaseforge_worker")
-    return not is_ours and not _tests_for_class(frame, error)
+    return next_operations(frame)[0].startswith("RETURN") and not _tests_for_class(frame, error)
 
 
 def _tests_for_class(frame: FrameType, error: Exception) -> bool:

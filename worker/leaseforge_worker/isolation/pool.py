@@ -11,6 +11,7 @@ import structlog
 
 from leaseforge.observability import log_events
 from leaseforge.observability.logging import configured_logging
+from leaseforge.tasks.current import first_calls
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.isolation import Isolation
 from leaseforge.tasks.registry import Registry
@@ -109,6 +110,8 @@ class ChildPool:
             tasks.redis_url,
             tuple(tasks.setup_modules),
             tasks.child_limits,
+            tasks.served_queues,
+            tuple(first_calls),
         )
         self._exit_s = SHUTDOWN_S if tasks.app.lifespan or tasks.sources else _END_S
         self._keeps_one = bool(self._begin.tasks) and (

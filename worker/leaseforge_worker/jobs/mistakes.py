@@ -1,5 +1,6 @@
 """Writes the warnings about a task's mistakes to the job's log and to the worker's."""
 
+import logging
 from collections.abc import Hashable
 from typing import TYPE_CHECKING
 
@@ -17,9 +18,13 @@ log = structlog.get_logger()
 
 
 class MistakeLog:
-    """Each job's log gets its warnings. The worker's log gets each one once for each task. Any thread may write."""
+    """Each job's log gets its warnings. The worker's log gets each one once for each task. Any thread may write.
 
-    def __init__(self) -> None:
+    Outside a worker, Python's logger replaces the worker's log, so that the standard output of a script stays the same.
+    """
+
+    def __init__(self, *, is_in_worker: bool = False) -> None:
+        self._is_in_worker = is_in_worker
         self._logged: set[Hashable] = set()
 
     def write(self, job: "ClaimedJob", mistake: Mistake) -> None:
@@ -27,8 +32,12 @@ class MistakeLog:
         advice = redact_and_cut(mistake.advice, MAX_LOG_LINE_BYTES)
         if mistake.is_about_job:
             job.add_log_line(f"warning: {advice}")
-        if is_first((job.claim.type if mistake.is_about_job else "", mistake.key), self._logged):
+        if not is_first((job.claim.type if mistake.is_about_job else "", mistake.key), self._logged):
+            return
+        if self._is_in_worker:
             log.warning(mistake.event or log_events.TASK_WARNING, advice=advice, **mistake.fields, **job.log_fields)
+        else:
+            logging.getLogger("leaseforge").warning("task '%s': %s", job.claim.type, advice)
 
 
 def unpaid_cost(payable_cost: int) -> Mistake:

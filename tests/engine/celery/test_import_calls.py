@@ -2,13 +2,14 @@
 
 from contextlib import contextmanager
 from contextvars import ContextVar
+from itertools import count
 from threading import Barrier
 from uuid import uuid4
 
 import pytest
 
 from leaseforge import Worker
-from leaseforge.celery import group, signals
+from leaseforge.celery import group, import_calls, signals
 from leaseforge.tasks.current import is_child_importing
 from tests.engine.celery.support import run_jobs
 from tests.support import eventually_sync
@@ -80,3 +81,35 @@ def test_jobs_of_a_group_run_in_parallel(app, client):
 
     with Worker([app]), importing():
         assert sorted(group(meet.s(), meet.s()).delay().get(timeout=60)) == [0, 1]
+
+
+@pytest.fixture
+def become_child(monkeypatch):
+    """Passes on the calls so far, as a worker does when it starts a child process."""
+    monkeypatch.setattr(import_calls, "first_calls", [])
+    return lambda: monkeypatch.setattr(import_calls, "worker_calls", list(import_calls.first_calls))
+
+
+def test_repeated_calls_read_the_jobs_of_the_worker(app, client, become_child):
+    counter = count()
+    draw = app.task(name="draw")(lambda pot: [pot, next(counter)])
+    made = [draw.delay("a"), draw.delay("a"), draw.delay("b"), app.send_task("other", queue="elsewhere")]
+    run_jobs(app)
+    become_child()
+
+    with importing():
+        third, first, second = draw.delay("b"), draw.delay("a"), draw.delay("a")
+        assert [each.state for each in (first, second, third)] == ["SUCCESS"] * 3
+        assert [each.get(timeout=30) for each in (first, second, third)] == [each.get() for each in made[:3]]
+        assert not app.send_task("other", queue="elsewhere").ready()
+    assert len(list(client.jobs(""))) == 4
+
+
+def test_call_is_stored_again_if_the_job_of_the_worker_is_gone(app, client, invoice, become_child):
+    made = invoice.delay(7)
+    run_jobs(app)
+    made.forget()
+    become_child()
+
+    with Worker([app]), importing():
+        assert invoice.delay(7).get(timeout=30) == "(7, None, ())"

@@ -49,6 +49,27 @@ def test_celery_application_runs_its_beat_entry(project: Path, redis_url: str, p
     assert worker.output().count("eager_ignored") == 1
 
 
+FLASK_TASK = """
+import flask
+from flask_worker import celery
+celery.conf.worker_pool = "{pool}"
+
+@celery.task(name="app_name", bind=True)
+def app_name(self):
+    return [flask.current_app.name, self.request.retries]
+"""
+
+
+@pytest.mark.parametrize("pool", ["threads", pytest.param("prefork", marks=pytest.mark.slow)])
+def test_celery_task_has_the_context_of_flask(project: Path, redis_url: str, processes: StartProcess, pool) -> None:
+    (project / "flask_tasks.py").write_text(FLASK_TASK.format(pool=pool))
+    env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
+    processes([sys.executable, "-m", "leaseforge_cli", "worker", "flask_tasks"], cwd=project, env=env)
+
+    with Client(redis_url) as client:
+        assert client.result(client.enqueue("app_name", queue="celery"), timeout=60) == ["flask_shop", 0]
+
+
 def test_ported_chord_sums_the_results(project: Path, redis_url: str, processes: StartProcess) -> None:
     env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
     processes([sys.executable, "-m", "leaseforge_cli", "worker", "sums"], cwd=project, env=env)

@@ -202,9 +202,10 @@ def test_lines_keep_their_order_and_only_matching_jobs_change(run, actions):
 
 
 @pytest.fixture
-def earlier(tmp_path_factory):
-    """Starts processes, and has the environment for 1.1.0. Forked processes would have today's code."""
-    with checkout("519ac307") as (_, env), ProcessGroup(tmp_path_factory.mktemp("earlier")) as start:
+def earlier(tmp_path_factory, request):
+    """Starts processes, with the environment of 1.1.0 or another release. Forked processes would have today's code."""
+    release = getattr(request, "param", "519ac307")
+    with checkout(release) as (_, env), ProcessGroup(tmp_path_factory.mktemp("earlier")) as start:
         yield start, {"PYTHONPATH": env["PYTHONPATH"]}
 
 
@@ -217,7 +218,8 @@ def test_the_same_beside_a_server_and_a_worker_of_1_1_0(run, earlier):
 
 
 @pytest.mark.soak
-def test_server_of_1_1_0_that_takes_over_a_sorting_count_changes_nothing(earlier, redis_url):
+@pytest.mark.parametrize("earlier", ["519ac307", "2fe9c6e6"], indirect=True)
+def test_earlier_server_that_takes_over_a_sorting_count_changes_nothing(earlier, redis_url):
     start, env = earlier
     with LiveQueue(redis_url) as queue:
         queue.add_many(150, key="acme", ordered=True)

@@ -10,17 +10,25 @@ SsoError (AuthError)
 └── SsoMisconfigured        our settings and the provider's do not match
 
 `cause` is a short code for logs and the audit trail. The message is shown to the user and contains no secrets.
+`log_fields` has the provider's own words, for the log only.
 """
 
+from collections.abc import Mapping
+
+from leaseforge.model.text import truncate
 from leaseforge_auth.errors import AuthError
+
+MAX_MESSAGE_BYTES = 600
+"""A message can name a host or an address from the provider."""
 
 
 class SsoError(AuthError):
     """Base of all errors of single sign-on."""
 
-    def __init__(self, cause: str, message: str) -> None:
-        super().__init__(message)
+    def __init__(self, cause: str, message: str, log_fields: Mapping[str, object] | None = None) -> None:
+        super().__init__(truncate(message, MAX_MESSAGE_BYTES))
         self.cause = cause
+        self.log_fields = log_fields or {}
 
 
 class SsoOff(SsoError):

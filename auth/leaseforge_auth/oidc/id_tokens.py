@@ -79,7 +79,7 @@ MAX_CHARACTERS = 32_768
 _ALGORITHM = re.compile(r"[A-Za-z0-9]{1,16}")
 
 FindKey = Callable[..., Awaitable[VerifyingKey | None]]
-"""Looks up a key by `kid` and `algorithm`."""
+"""Looks up a key by `kid` and `algorithm`. See `Provider.key`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +110,10 @@ async def verify_signature(
     token: str, algorithms: tuple[str, ...], *, find_key: FindKey
 ) -> tuple[Mapping[str, Any], str]:
     """Returns the unchecked claims and the algorithm of a token with a valid signature. Raises SsoError."""
-    if len(token) > MAX_CHARACTERS or token.count(".") != 2:
+    if len(token) > MAX_CHARACTERS:
+        size = f"{len(token):,} characters, and the limit is {MAX_CHARACTERS:,}"
+        raise _refused("form", f"the ID token is too large: it has {size}. The provider must send fewer claims")
+    if token.count(".") != 2:
         raise _refused("form", "the ID token is not a signed JWT")
     header = _header(token)
     algorithm = header.get("alg")
@@ -126,7 +129,14 @@ async def verify_signature(
     key = await find_key(kid=kid, algorithm=algorithm)
     if key is None:
         raise _refused("kid", "the ID token is signed with an unknown key")
-    return _verified(token, key), algorithm
+    try:
+        return _verified(token, key), algorithm
+    except SsoDenied:
+        # Some providers replace a key and keep its id, or use no ids.
+        newer = await find_key(kid=kid, algorithm=algorithm, failed=key)
+        if newer is None or newer is key:
+            raise
+        return _verified(token, newer), algorithm
 
 
 def _header(token: str) -> Mapping[str, Any]:

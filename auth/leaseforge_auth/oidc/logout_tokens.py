@@ -6,7 +6,7 @@ import msgspec
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.oidc.errors import SsoDenied
-from leaseforge_auth.oidc.id_tokens import LEEWAY_S, FindKey, verify_signature
+from leaseforge_auth.oidc.id_tokens import LEEWAY_S, MAX_CHARACTERS, FindKey, verify_signature
 from leaseforge_auth.oidc.metadata import Metadata
 
 EVENT = "http://schemas.openid.net/event/backchannel-logout"
@@ -31,6 +31,8 @@ async def read_logout_token(
     text: str, metadata: Metadata, *, client_id: str, find_key: FindKey, now_s: float
 ) -> LogoutToken:
     """Verifies signature and claims. Raises BadInput, and SsoUnavailable or SsoMisconfigured without keys."""
+    if len(text) > MAX_CHARACTERS:
+        raise _invalid(f"is too large: the limit is {MAX_CHARACTERS:,} characters")
     try:
         claims, _ = await verify_signature(text, metadata.algorithms, find_key=find_key)
         token = msgspec.convert(claims, LogoutToken)

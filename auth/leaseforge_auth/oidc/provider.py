@@ -20,7 +20,7 @@ STALE_S = 24 * 3600.0
 RETRY_S = 5.0
 """Time without further requests after a failure, to protect a provider in trouble."""
 NEW_KEYS_S = 30.0
-"""Minimum time between requests for unknown key ids, because attackers can invent them."""
+"""Minimum time between requests for unknown key ids and bad signatures, because attackers can invent them."""
 
 log = structlog.get_logger()
 
@@ -55,21 +55,25 @@ class Provider:
                         raise
             return self._metadata
 
-    async def key(self, *, kid: str | None, algorithm: str) -> VerifyingKey | None:
-        """Returns a key and fetches new ones if it is unknown. Raises SsoUnavailable, SsoMisconfigured."""
+    async def key(self, *, kid: str | None, algorithm: str, failed: VerifyingKey | None = None) -> VerifyingKey | None:
+        """Returns a key. Fetches new ones if it is unknown, or if it is the one that `failed` to verify a signature.
+
+        Raises SsoUnavailable, SsoMisconfigured.
+        """
         metadata = await self.metadata()
         age_s = self._clock() - self._keys_at
-        if age_s < FRESH_S and (found := find_key(self._keys, kid=kid, algorithm=algorithm)):
+        if age_s < FRESH_S and (found := find_key(self._keys, kid=kid, algorithm=algorithm)) and found is not failed:
             return found
         async with self._lock:
             age_s = self._clock() - self._keys_at
             found = find_key(self._keys, kid=kid, algorithm=algorithm)
-            if age_s >= FRESH_S or (found is None and age_s >= NEW_KEYS_S):
+            is_missing = found is None or found is failed
+            if age_s >= FRESH_S or (is_missing and age_s >= NEW_KEYS_S):
                 try:
                     self._keys = read_keys(await self._fetch(metadata.jwks_uri))
                     self._keys_at = self._clock()
                 except SsoUnavailable:
-                    if found is None or age_s >= STALE_S:
+                    if is_missing or age_s >= STALE_S:
                         raise
             return find_key(self._keys, kid=kid, algorithm=algorithm)
 

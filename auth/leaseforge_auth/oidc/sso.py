@@ -39,6 +39,7 @@ from leaseforge_auth.oidc.errors import (
     SsoUnavailable,
 )
 from leaseforge_auth.oidc.id_tokens import Expected, read_id_token
+from leaseforge_auth.oidc.log_fields import error_fields, group_fields
 from leaseforge_auth.oidc.login_cookie import BrowserCookie
 from leaseforge_auth.oidc.logout_tokens import read_logout_token
 from leaseforge_auth.oidc.metadata import Metadata
@@ -155,7 +156,7 @@ class SingleSignOn:
         except SsoError as error:
             if action.has_begun:
                 action.note(cause=error.cause)
-            log.warning(log_events.SSO_REFUSED, cause=error.cause)
+            log.warning(log_events.SSO_REFUSED, cause=error.cause, detail=str(error), **error.log_fields)
             raise
 
     async def exchange(self, code: str, *, code_verifier: str = "", action: Action) -> Account:
@@ -258,7 +259,7 @@ class SingleSignOn:
             response = await self._provider.fetcher.get(metadata.userinfo_endpoint, bearer=access_token)
             if response.status != 200:
                 message = f"the provider responded with status {response.status} to the request for user information"
-                raise SsoUnavailable("provider_answer", message)
+                raise SsoUnavailable("provider_answer", message, error_fields(response.document, access_token))
             claims = merge_userinfo(claims, response.document, self.settings)
         return claims
 
@@ -278,7 +279,7 @@ class SingleSignOn:
                         f". The provider sent no groups in the claim {self.settings.groups_claim}: "
                         "check LEASEFORGE_OIDC_GROUPS_CLAIM and LEASEFORGE_OIDC_SCOPES"
                     )
-                raise SsoDenied("no_role", message)
+                raise SsoDenied("no_role", message, group_fields(person.groups))
             case ResultCode.CONFLICT:
                 raise SsoDenied(
                     "no_name", f"another account already uses the username for {person.email or person.name}"
@@ -304,19 +305,20 @@ def _code_in(query: Mapping[str, Sequence[str]], metadata: Metadata) -> str:
     if issuer != metadata.issuer and ("iss" in query or metadata.names_issuer):
         raise SsoDenied("other_issuer", "the response came from another provider")
     if error is not None:
-        raise _provider_error(error)
+        raise _provider_error(error, _only(query, "error_description"))
     if not code or len(code) > _MAX_CODE or not code.isprintable():
         raise SsoLost("no_code", "the provider sent no login code")
     return code
 
 
-def _provider_error(error: str) -> SsoError:
+def _provider_error(error: str, description: str | None) -> SsoError:
     code = error if _ERROR_CODE.fullmatch(error) else "an error"
+    fields = error_fields({"error": error, "error_description": description})
     if error in _TEMPORARY_ERRORS:
-        return SsoUnavailable("provider_error", f"the provider reported {code}")
+        return SsoUnavailable("provider_error", f"the provider reported {code}", fields)
     if error in _CONFIGURATION_ERRORS:
-        return SsoMisconfigured("provider_error", f"the provider refused the request of this server: {code}")
-    return SsoDenied("provider_denied", f"the provider refused the login: {code}")
+        return SsoMisconfigured("provider_error", f"the provider refused the request of this server: {code}", fields)
+    return SsoDenied("provider_denied", f"the provider refused the login: {code}", fields)
 
 
 def _only(query: Mapping[str, Sequence[str]], name: str) -> str | None:

@@ -9,6 +9,7 @@ from authlib.oauth2.rfc6749.parameters import prepare_token_request
 
 from leaseforge_auth.oidc.errors import SsoLost, SsoMisconfigured, SsoUnavailable
 from leaseforge_auth.oidc.fetching import Fetcher
+from leaseforge_auth.oidc.log_fields import error_fields
 from leaseforge_auth.oidc.metadata import Metadata
 from leaseforge_auth.oidc.settings import OidcSettings
 
@@ -56,18 +57,23 @@ async def fetch_tokens(
 ) -> tuple[object, str]:
     """Exchanges the code for an unverified ID token and an access token ('' if there is none).
 
-    Raises SsoLost if the code is invalid, SsoMisconfigured if the provider refuses this client, and SsoUnavailable.
+    Raises SsoLost if the code is invalid, SsoMisconfigured if the provider refuses the request, and SsoUnavailable.
     """
     body, authorization = token_request(settings, code=code, verifier=verifier, takes_basic=metadata.takes_basic)
     response = await fetcher.post(metadata.token_endpoint, body, authorization=authorization)
-    if response.status == 200:
+    error = response.document.get("error")
+    if response.status == 200 and (not error or "id_token" in response.document):
         access_token = response.document.get("access_token")
         return response.document.get("id_token"), access_token if isinstance(access_token, str) else ""
-    error = response.document.get("error")
+    fields = error_fields(response.document, settings.client_secret, authorization.partition(" ")[2], code, verifier)
     if response.status == 401 or error in _CLIENT_ERRORS:
         message = "the provider refused this client: check LEASEFORGE_OIDC_CLIENT_ID and LEASEFORGE_OIDC_CLIENT_SECRET"
-        raise SsoMisconfigured("client_refused", message)
+        raise SsoMisconfigured("client_refused", message, fields)
     if response.status >= 500 or response.status == 429:
         message = f"the provider responded with status {response.status} to the request for tokens"
-        raise SsoUnavailable("provider_answer", message)
-    raise SsoLost("code_refused", "the provider refused the login code: it was already used, or has expired")
+        raise SsoUnavailable("provider_answer", message, fields)
+    if error == "invalid_grant":
+        message = "the provider refused the login code: it was already used, or has expired"
+        raise SsoLost("code_refused", message, fields)
+    message = f"the provider refused the request for tokens with status {response.status}: see the server's log"
+    raise SsoMisconfigured("provider_error", message, fields)

@@ -7,11 +7,12 @@ from typing import Any
 import pytest
 
 from leaseforge.model.config import read_settings
-from leaseforge_auth.oidc.errors import SsoError, SsoMisconfigured, SsoUnavailable
+from leaseforge_auth.oidc.errors import SsoDenied, SsoError, SsoMisconfigured, SsoUnavailable
 from leaseforge_auth.oidc.fetching import Fetcher
+from leaseforge_auth.oidc.id_tokens import verify_signature
 from leaseforge_auth.oidc.provider import FRESH_S, NEW_KEYS_S, RETRY_S, STALE_S, Provider
 from leaseforge_auth.oidc.settings import OidcSettings
-from tests.auth.oidc.providers.fake import ED, OTHER_RSA, FakeProvider, jwk
+from tests.auth.oidc.providers.fake import ED, OTHER_RSA, RSA, FakeProvider, jwk
 
 DISCOVERY = "/.well-known/openid-configuration"
 
@@ -179,3 +180,37 @@ async def test_a_failure_is_reported_again_without_growing(provider: Provider, f
             depths.append(depth)
 
     assert depths[-1] <= depths[1]
+
+
+@pytest.mark.parametrize("kid", ["rsa", None])
+async def test_a_new_key_with_the_same_id_or_none_is_fetched_after_a_bad_signature(kid, provider, fake, clock):
+    async def verify(key):
+        return await verify_signature(fake.sign({"sub": "ada"}, key=key, kid=kid), ("RS256",), find_key=provider.key)
+
+    fake.keys = [jwk(RSA, kid)]
+    await verify(RSA)
+    fake.keys = [jwk(OTHER_RSA, kid)]
+    with pytest.raises(SsoDenied, match="signature"):
+        await verify(OTHER_RSA)
+    assert fake.asked["/keys"] == 1
+    clock.now += NEW_KEYS_S
+
+    assert await asyncio.gather(*(verify(OTHER_RSA) for _ in range(5))) == [({"sub": "ada"}, "RS256")] * 5
+    assert fake.asked["/keys"] == 2
+
+    clock.now += NEW_KEYS_S
+    for _ in range(5):
+        with pytest.raises(SsoDenied, match="signature"):
+            await verify(RSA)
+    assert fake.asked["/keys"] == 3
+
+
+async def test_a_bad_signature_while_the_provider_is_down_leaves_the_known_key_in_use(provider, fake, clock):
+    await provider.key(kid="rsa", algorithm="RS256")
+    fake.statuses["/keys"] = 503
+    clock.now += NEW_KEYS_S
+
+    with pytest.raises(SsoUnavailable):
+        await verify_signature(fake.sign({}, key=OTHER_RSA), ("RS256",), find_key=provider.key)
+
+    assert await verify_signature(fake.sign({}), ("RS256",), find_key=provider.key) == ({}, "RS256")

@@ -14,7 +14,7 @@ from tests.support.programs import find_program
 @pytest.mark.system
 def test_repeated_run_prints_the_result_of_one_job(api_server, tmp_path):
     node = find_program("node")
-    [program], [command], [printed] = (sources("guides/http.md", language) for language in ("js", "sh", "text"))
+    program, command, printed = (sources("guides/http.md", language)[0] for language in ("js", "sh", "text"))
     (tmp_path / "invoice.mjs").write_text(program)
     create_invoice = run_python("guides/http.md")["create_invoice"]
     with api_server.process.client(api_server.admin) as http:

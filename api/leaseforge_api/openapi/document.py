@@ -62,7 +62,7 @@ def document(schema: dict[str, Any], *, root_path: str = "") -> dict[str, Any]:
         path: {method: _operation(path, method, operation) for method, operation in operations.items()}
         for path, operations in schema["paths"].items()
     }
-    schemas = schema["components"]["schemas"] | _structs()
+    schemas = _with_plain_any(schema["components"]["schemas"] | _structs())
     hide_old_fields(schemas)
     schemas = {name: schemas[name] for name in sorted(_needed(paths, schemas))}
     _add_examples(paths, _take_examples(schemas))
@@ -163,6 +163,16 @@ def _without_null(schema: dict[str, Any]) -> dict[str, Any]:
     """Returns X for `X or null`. An optional body is left out, and generated clients fail on the other form."""
     others = [one for one in schema.get("oneOf", ()) if one.get("type") != "null"]
     return others[0] if len(others) == 1 else schema
+
+
+def _with_plain_any(value: Any) -> Any:
+    """Replaces a union that allows any value by `{}`. OpenAPI Generator's Python client fails on the longer form."""
+    if isinstance(value, list):
+        return [_with_plain_any(inner) for inner in value]
+    if not isinstance(value, dict):
+        return value
+    needless = [key for key in ("anyOf", "oneOf") if {} in value.get(key, ())]
+    return {key: _with_plain_any(inner) for key, inner in value.items() if key not in needless}
 
 
 def _structs() -> dict[str, Any]:

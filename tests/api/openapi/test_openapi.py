@@ -197,3 +197,9 @@ async def test_state_filters_keep_their_type_in_generated_clients(document: dict
         [state] = (each for each in document["paths"][f"/api/{path}"]["get"]["parameters"] if each["name"] == "state")
 
         assert "#/components/schemas/JobState" in str(state["schema"]), path
+
+
+async def test_a_field_that_allows_any_value_is_no_union(document):
+    """OpenAPI Generator's Python client raises NameError for `anyOf: [{}, null]`."""
+    assert "anyOf" not in document["components"]["schemas"]["JobShown"]["properties"]["result"]
+    assert not re.search(r"(anyOf|oneOf)': \[(\{'type': 'null'\}, )?\{\}", str(document))

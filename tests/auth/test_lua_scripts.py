@@ -1,5 +1,6 @@
 """The scripts of accounts and sessions: their headers match the calls, and a full Redis does not lock anybody out."""
 
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -56,7 +57,16 @@ from leaseforge_auth.sessions.store import (
     revoke_session,
     sessions_valid,
 )
-from leaseforge_auth.tokens.api_tokens import TokenKind, _create, _list, _read, _revoke, _show
+from leaseforge_auth.tokens.api_tokens import (
+    TokenKind,
+    _create,
+    _list,
+    _read,
+    _revoke,
+    _show,
+    list_expiring_tokens,
+    read_service_names,
+)
 from tests.support.raw_client import raw_client
 
 CALLS: list[Call[Any]] = [
@@ -101,6 +111,8 @@ CALLS: list[Call[Any]] = [
     _list(None, offset=0, count=1),
     _show("id", owner="ada"),
     _revoke("id", owner="ada"),
+    list_expiring_tokens(datetime(2030, 1, 1, tzinfo=UTC)),
+    read_service_names(),
 ]
 
 

@@ -9,6 +9,7 @@ import re
 import secrets
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from enum import StrEnum
 from typing import Any, Literal
 
@@ -186,6 +187,24 @@ class ApiTokens:
         """Revokes a token. With `owner`, only if this account created it. Raises TokenNotFound."""
         if await self._store.run(_revoke(token_id, owner=owner or "")) is ResultCode.NOT_FOUND:
             raise TokenNotFound(token_id)
+
+
+def list_expiring_tokens(before: datetime) -> Call[list[ApiToken]]:
+    """Reads the service tokens that expire before this time."""
+
+    def read(raw: Sequence[Sequence[bytes]]) -> list[ApiToken]:
+        return [_token(*(value.decode() for value in row)) for row in raw]
+
+    return script_call("api_token_expiring", (("before", round(before.timestamp() * 1000)),), read)
+
+
+def read_service_names() -> Call[dict[str, str]]:
+    """Reads the names of service tokens by id. Includes expired tokens, unless a new one has their name."""
+
+    def read(raw: Sequence[bytes]) -> dict[str, str]:
+        return {token_id.decode(): name.decode() for name, token_id in zip(raw[::2], raw[1::2], strict=True)}
+
+    return script_call("api_token_names", (), read)
 
 
 def _check(

@@ -1,6 +1,6 @@
 """The list of open and closed incidents, and the actions on them."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Annotated, Any
 
@@ -69,7 +69,12 @@ def open_page(snapshot: Snapshot, records: list[IncidentRecord], *, identity: Id
         if incident.kind in ("replicas_missing", "read_only") and incident.key not in snapshot.incident_records
     ]
     pager = offset_pager("/incidents", offset, PAGE_SIZE, len(records), "incident")
-    return IncidentsPage(sorted(records, key=order)[offset : offset + PAGE_SIZE], pager, False, unstored)
+    notes = {incident.key: incident.private_note for incident in snapshot.incidents}
+    shown = [
+        replace(record, incident=replace(record.incident, private_note=notes.get(record.incident.key, "")))
+        for record in sorted(records, key=order)[offset : offset + PAGE_SIZE]
+    ]
+    return IncidentsPage(shown, pager, False, unstored)
 
 
 @get("/incidents", **permission(Permission.SYSTEM_READ))

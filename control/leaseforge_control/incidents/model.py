@@ -93,8 +93,9 @@ class Outage:
 class Incident:
     """One open problem. `title` and `cause` are plain text.
 
-    `subject` is the job type, schedule, batch or Redis server. `latest_error` is set if jobs now fail with another
-    error than `error`. Both are job data: show them only with the permission of `action`.
+    `subject` is the job type, schedule, batch, Redis server or token id. `latest_error` is set if jobs now fail with
+    another error than `error`. Both are job data: show them only with the permission of `action`. `private_note` needs
+    that permission too, and is never stored, because workers can read stored incidents.
 
     `count` is a number of `unit`. `groups` are the keys of the error groups whose dead jobs can be retried.
     `can_run_now` means that most of its jobs wait to retry.
@@ -126,6 +127,7 @@ class Incident:
     is_fixed: bool = False
     has_successful_retries: bool = False
     passed_over_job: str = ""
+    private_note: str = ""
 
     @property
     def remedy(self) -> Literal["quiet", "run_now", "retry", ""]:
@@ -238,6 +240,16 @@ class Expired:
 
 
 @dataclass(frozen=True, slots=True)
+class ExpiringToken:
+    """A service token that expires soon, or has just expired. An expired one has no `owner`."""
+
+    id: str
+    name: str
+    owner: str
+    expires_at: datetime
+
+
+@dataclass(frozen=True, slots=True)
 class FailingType:
     """A job type in an outage. `retrying` counts all its retrying jobs, `died` those that the outage killed."""
 
@@ -281,4 +293,5 @@ class Signals:
     journal: JournalLag = field(default_factory=JournalLag)
     journal_error: str = ""
     expired: Mapping[str, Expired] = field(default_factory=dict)
+    expiring_tokens: Sequence[ExpiringToken] = ()
     older_workers_since: datetime | None = None

@@ -36,6 +36,7 @@ from leaseforge_control.incidents.recount import recount_failing_types
 from leaseforge_control.incidents.reminders import find_older_since
 from leaseforge_control.incidents.storage_rules import RESTART_LOSS, describe_failover, describe_restart
 from leaseforge_control.incidents.store import find_stored
+from leaseforge_control.incidents.tokens import find_expiring_tokens
 from leaseforge_control.live.snapshot import Snapshot
 
 MAX_ERROR_GROUPS = 300
@@ -144,6 +145,7 @@ async def read_signals(store: Store, snapshot: Snapshot, previous: Signals) -> S
         throughput=(await store.run(get_throughput(seconds=rules.LEASE_WINDOW_S))).points,
         deploys=await store.run(list_deploys()),
         expired=await store.run(count_expired(snapshot.queues)),
+        expiring_tokens=await store.run(find_expiring_tokens(snapshot)),
         servers=await store.servers(),
         journal=await store.run(read_journal_lag()),
     )

@@ -15,6 +15,7 @@ from leaseforge_control.incidents.model import Action, Incident, Signals, incide
 from leaseforge_control.incidents.reminders import check_older_workers, check_paused_keys
 from leaseforge_control.incidents.stall_rules import check_stalls
 from leaseforge_control.incidents.storage_rules import SEE_SYSTEM, check_failovers, check_storage
+from leaseforge_control.incidents.tokens import SEE_TOKENS, check_tokens
 from leaseforge_control.live.snapshot import Snapshot
 
 NO_WORKER_S = 60
@@ -41,6 +42,7 @@ def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]
         *_check_schedules(snapshot, signals),
         *(incident for queue in snapshot.queues for incident in check_paused_keys(queue, snapshot.now)),
         *check_older_workers(snapshot, signals.older_workers_since),
+        *check_tokens(signals, snapshot.now),
     ]
     found += _check_interruptions(snapshot, signals, crashes=[each for each in found if each.kind == "job_crashes"])
     if signals.servers and all(report.has_too_few_replicas or report.role == "slave" for report in signals.servers):
@@ -55,7 +57,7 @@ def rank(incident: Incident) -> int:
     """Sorts the most severe first. Warnings about the setup last for long, so they come after warnings about jobs."""
     if incident.is_critical:
         return 0
-    return 2 if incident.action == SEE_SYSTEM else 1
+    return 2 if incident.action in (SEE_SYSTEM, SEE_TOKENS) else 1
 
 
 def _check_queue(queue: QueueInfo, snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:

@@ -48,7 +48,7 @@ def sync_incidents(found: Sequence[Incident], now: datetime) -> Plan[list[Incide
 
     A record that changes meanwhile is left for the next call.
     """
-    unrecorded = {incident.key: incident for incident in found}
+    unrecorded = {incident.key: replace(incident, private_note="") for incident in found}
     all_stored = yield from calls.open_incidents_call()
     readable = _decode_all(all_stored)
     damaged = [stored for stored in all_stored if stored not in readable]

@@ -39,7 +39,7 @@ class Account:
 
 @dataclass(frozen=True, slots=True)
 class AccountInfo:
-    """A user as shown in lists. Times are Redis time in ms."""
+    """A user as shown in lists. Times are Redis time in ms. `email` comes from single sign-on, or is empty."""
 
     username: str
     has_password: bool
@@ -53,6 +53,7 @@ class AccountInfo:
     ends_at_ms: int | None = None
     has_ended: bool = False
     queues: Queues = None
+    email: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +180,7 @@ def list_accounts(*, offset: int, count: int) -> Call[tuple[tuple[AccountInfo, .
     """Reads a page of accounts sorted by name, and the total number."""
 
     def read(raw: Sequence[Any]) -> tuple[tuple[AccountInfo, ...], int]:
-        rows = [[value.decode() for value in raw[i : i + 11]] for i in range(1, len(raw), 11)]
+        rows = [[value.decode() for value in raw[i : i + 12]] for i in range(1, len(raw), 12)]
         return tuple(_account_info(*row) for row in rows), int(raw[0])
 
     args: tuple[tuple[str, Arg], ...] = (("offset", offset), ("count", count))
@@ -229,6 +230,7 @@ def _account_info(
     epoch: str,
     ends_at: str,
     has_ended: str,
+    email: str,
 ) -> AccountInfo:
     return AccountInfo(
         username,
@@ -243,6 +245,7 @@ def _account_info(
         int(ends_at) if ends_at else None,
         has_ended == "1",
         decode_queues(roles),
+        email,
     )
 
 

@@ -17,6 +17,7 @@ from leaseforge.store.call import Call
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Role, permissions_of
 from leaseforge_auth.access.queues import Queues, check_queues
+from leaseforge_auth.accounts.names import is_same_person
 from leaseforge_auth.accounts.password_login import USERNAME, USERNAME_RULE, resolve_username
 from leaseforge_auth.accounts.passwords import Passwords, password_problem
 from leaseforge_auth.accounts.store import (
@@ -43,6 +44,7 @@ from leaseforge_auth.errors import (
 from leaseforge_auth.sessions.store import revoke_session
 
 _GENERATED_BYTES = 15
+_PAGE_SIZE = 500
 
 
 class Users:
@@ -63,6 +65,19 @@ class Users:
         if info is None:
             raise UserNotFound(username)
         return info
+
+    async def find_other_accounts(self, username: str) -> list[AccountInfo]:
+        """Returns the other enabled accounts of the person with this username, which need not exist."""
+        accounts: list[AccountInfo] = []
+        offset, total = 0, 1
+        while offset < total:
+            page, total = await self.listed(offset=offset, limit=_PAGE_SIZE)
+            accounts += page
+            offset += _PAGE_SIZE
+        username = await resolve_username(self._store, username)
+        email = next((account.email for account in accounts if account.username == username), "")
+        enabled = (account for account in accounts if not account.is_disabled and not account.has_ended)
+        return [other for other in enabled if other.username != username and is_same_person(username, email, other)]
 
     async def create(
         self,

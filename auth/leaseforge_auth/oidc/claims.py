@@ -1,18 +1,15 @@
 """Reads the user and the roles from the claims of the provider."""
 
 import hashlib
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.access.queues import Queues
+from leaseforge_auth.accounts.names import new_usernames
 from leaseforge_auth.oidc.errors import SsoDenied
 from leaseforge_auth.oidc.settings import OidcSettings, normalise_email
-
-_NOT_IN_NAMES = re.compile(r"[^A-Za-z0-9._@+-]+", re.ASCII)
-_NAME_CHARACTERS = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,9 +35,7 @@ class Person:
     @property
     def usernames(self) -> tuple[str, str]:
         """Username for a new account, and an alternative if it is taken."""
-        name = _NOT_IN_NAMES.sub("-", self.email or self.name).lstrip("._@+-")[:_NAME_CHARACTERS] or "person"
-        suffix = f"-{self.digest[:12]}"
-        return name, name[: _NAME_CHARACTERS - len(suffix)] + suffix
+        return new_usernames(self.email or self.name, self.digest)
 
 
 def digest_of(issuer: str, claim: object) -> str:

@@ -1,6 +1,6 @@
 -- oidc_sign_in: (nothing) -> account; account -> the same with the roles of this moment
 --
--- Finds the account of a user by issuer and subject, or creates it, and sets the roles. Changed roles end
+-- Finds the account of a user by issuer and subject, or creates it, and sets roles and address. Changed roles end
 -- existing sessions and tokens. Refuses the login if no role is left or the account is disabled. The
 -- last administrator can lose the role here, because the provider decides.
 --
@@ -9,6 +9,7 @@
 -- ARGV[2] roles       text separated by commas
 -- ARGV[3] name        text of a new account
 -- ARGV[4] second_name text of a new account if `name` is taken
+-- ARGV[5] email       text '' keeps the stored address
 -- returns answer (created, ok, refused: disabled or ended, empty: no roles, conflict: both names are taken), username, epoch
 -- flags allow-oom
 -- uses account
@@ -18,6 +19,9 @@ local function oidc_sign_in(K, A)
   local stored = username and redis.call('HMGET', prefix .. username, 'person', 'epoch', 'roles', 'disabled', 'ends_at') or {}
   if stored[1] == A[1] then
     local account, epoch = prefix .. username, stored[2]
+    if A[5] ~= '' then
+      redis.call('HSET', account, 'email', A[5])
+    end
     if stored[3] ~= A[2] then
       epoch = text(math.max((tonumber(epoch) or 0) + 1, NOW_US))
       redis.call('HSET', account, 'roles', A[2], 'epoch', epoch, 'changed_at', text(NOW))
@@ -39,7 +43,7 @@ local function oidc_sign_in(K, A)
     if not is_username_taken(K.accounts, name) then
       local epoch = text(NOW_US)
       redis.call('HSET', prefix .. name, 'password', '', 'roles', A[2], 'epoch', epoch, 'origin', 'oidc', 'person', A[1],
-        'created_at', text(NOW), 'changed_at', text(NOW), 'last_login_at', text(NOW))
+        'email', A[5], 'created_at', text(NOW), 'changed_at', text(NOW), 'last_login_at', text(NOW))
       redis.call('SADD', K.accounts, name)
       redis.call('SET', K.person, name)
       list_admin(name, A[2], '')

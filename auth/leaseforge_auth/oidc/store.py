@@ -88,7 +88,7 @@ def take_login(state: str, browser: str) -> Call[TakenLogin | None]:
 
 
 def sign_in(person: Person, roles: Sequence[Role], queues: Queues = None) -> Call[SignedIn]:
-    """Creates the account of a user, or updates its roles and queues."""
+    """Creates the account of a user, or updates its roles, queues and e-mail address."""
 
     def read(raw: Sequence[bytes]) -> SignedIn:
         answer, username, epoch = (value.decode() for value in raw)
@@ -100,6 +100,7 @@ def sign_in(person: Person, roles: Sequence[Role], queues: Queues = None) -> Cal
         ("roles", encode_grants(roles, queues)),
         ("name", name),
         ("second_name", second_name),
+        ("email", person.email),
     )
     return script_call("oidc_sign_in", args, read, person=keys.person(person.digest))
 

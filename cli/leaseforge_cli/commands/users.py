@@ -3,9 +3,10 @@
 import asyncio
 import getpass
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 
@@ -30,6 +31,8 @@ from leaseforge_control.actions import catalog
 from leaseforge_control.actions import users as actions
 from leaseforge_control.actions.catalog import ActionRule
 from leaseforge_control.actions.context import ActionContext
+
+T = TypeVar("T")
 
 PAGE_SIZE = 100
 ROLES = click.Choice([role.value for role in Role])
@@ -68,7 +71,8 @@ def list_users() -> None:
     """List all accounts."""
 
     async def work(_store: Store, users: Users) -> None:
-        click.echo(f"{'name':<24} {'roles':<24} {'from':<9} {'state':<9} {'last login':<20} {'end date':<20} queues")
+        heading = f"{'name':<24} {'roles':<24} {'from':<9} {'state':<9} {'last login':<20} {'end date':<20}"
+        click.echo(f"{heading} {'e-mail':<24} queues")
         offset, total = 0, 1
         while offset < total:
             page, total = await users.listed(offset=offset, limit=PAGE_SIZE)
@@ -79,6 +83,7 @@ def list_users() -> None:
                 ends = "-" if info.ends_at_ms is None else _time(info.ends_at_ms)
                 roles = ",".join(info.roles) or "-"
                 line = f"{info.username:<24} {roles:<24} {info.origin:<9} {state:<9} {seen:<20} {ends:<20}"
+                line += f" {info.email or '-':<24}"
                 click.echo(f"{line} {','.join(info.queues)}" if info.queues else line.rstrip())
 
     asyncio.run(_run(server_settings(), work))
@@ -137,8 +142,9 @@ def set_password(username: str, generate: bool) -> None:
 @click.argument("username")
 def disable(username: str) -> None:
     """Disable an account immediately."""
-    _act(catalog.USER_CHANGE, actions.change_user, username, disabled=True)
-    click.echo(f"{username} is disabled")
+    with _warn_of_other_accounts(username):
+        _act(catalog.USER_CHANGE, actions.change_user, username, disabled=True)
+        click.echo(f"{username} is disabled")
 
 
 @users.command("enable")
@@ -155,8 +161,9 @@ def enable(username: str) -> None:
 def set_end_date(username: str, time: str) -> None:
     """Disable an account from TIME on, by default local time. `never` removes the end date."""
     ends_at = SettingType(_parse_end_date)(time)  # click 8.1 would take the None of `never` for a missing argument
-    _act(catalog.USER_CHANGE, actions.change_user, username, ends_at=ends_at)
-    click.echo(f"{username} ends at {_time(end_date_ms(ends_at))}" if ends_at else f"{username} has no end date")
+    with _warn_of_other_accounts(username) if ends_at else nullcontext():
+        _act(catalog.USER_CHANGE, actions.change_user, username, ends_at=ends_at)
+        click.echo(f"{username} ends at {_time(end_date_ms(ends_at))}" if ends_at else f"{username} has no end date")
 
 
 @users.command("logout")
@@ -173,8 +180,22 @@ def log_out(username: str) -> None:
 def delete(username: str, yes: bool) -> None:
     """Delete an account."""
     confirm(f"Delete {username} with all sessions and personal API tokens? Its service tokens keep working.", yes=yes)
-    _act(catalog.USER_DELETE, actions.delete_user, username)
-    click.echo(f"deleted {username}")
+    with _warn_of_other_accounts(username):
+        _act(catalog.USER_DELETE, actions.delete_user, username)
+        click.echo(f"deleted {username}")
+
+
+@contextmanager
+def _warn_of_other_accounts(username: str) -> Iterator[None]:
+    """Names the person's other enabled accounts after a command, also if it fails because the name is unknown."""
+    # Read first, because a deleted account has no address.
+    others = asyncio.run(_run(server_settings(), lambda _store, users: users.find_other_accounts(username)))
+    try:
+        yield
+    finally:
+        for other in others:
+            account = f"{other.username} ({', '.join(other.roles) or 'no role'})"
+            click.echo(f"warning: {account} is still enabled, and may belong to the same person", err=True)
 
 
 def _act(rule: ActionRule, action: Callable[..., Awaitable[None]], username: str, **options: Any) -> None:
@@ -196,11 +217,11 @@ def _act(rule: ActionRule, action: Callable[..., Awaitable[None]], username: str
     asyncio.run(_run(settings, work))
 
 
-async def _run(settings: ServerSettings, work: Callable[[Store, Users], Awaitable[None]]) -> None:
+async def _run(settings: ServerSettings, work: Callable[[Store, Users], Awaitable[T]]) -> T:
     passwords = Passwords()
     try:
         async with connect_store(settings) as store:
-            await work(store, Users(store, passwords))
+            return await work(store, Users(store, passwords))
     finally:
         passwords.close()
 

@@ -17,12 +17,13 @@ from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.access.queues import split_queues
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.store import AccountInfo
-from leaseforge_auth.accounts.users import generated_password
+from leaseforge_auth.accounts.users import Users, generated_password
 from leaseforge_auth.errors import LastAdministrator, UsernameTaken
 from leaseforge_auth.oidc.sso import SingleSignOn
 from leaseforge_auth.tokens.api_tokens import ApiToken, TokenKind
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import TIME_ZONE, from_ms, local
+from leaseforge_console.flash import Flash, Link
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
@@ -32,6 +33,7 @@ from leaseforge_control.actions import catalog
 from leaseforge_control.actions import users as actions
 
 _LAST_ADMIN = "This is the last enabled administrator: create another one first, without an end date."
+_ENDS_ACCESS = ("disable", "end-date", "delete")
 _NEW_USER = PageInfo("New user", "users")
 
 
@@ -95,7 +97,7 @@ async def show_user(
 )
 async def confirm_change(ctx: Ctx, users: UsersDep, username: FromPath[str]) -> Response[str]:
     """Shows the dialog for a change to an account."""
-    return await _dialog(ctx, await users.show(username))
+    return await _dialog(ctx, users, username)
 
 
 @post("/users/{username:str}/roles", **performs(catalog.USER_CHANGE))
@@ -108,9 +110,9 @@ async def change_roles(ctx: Ctx, users: UsersDep, username: FromPath[str]) -> Re
             ctx.action, users, username, roles=form.choices("roles", Role), queues=queues, expected_epoch=form.epoch()
         )
     except BadInput as error:
-        return await _dialog(ctx, await users.show(username), f"Queues: {error.problems[0].message}.", 422)
+        return await _dialog(ctx, users, username, f"Queues: {error.problems[0].message}.", 422)
     except LastAdministrator:
-        return await _dialog(ctx, await users.show(username), _LAST_ADMIN, 409)
+        return await _dialog(ctx, users, username, _LAST_ADMIN, 409)
     return ctx.redirect(f"{HOME}/users/{username}", f"Saved the roles of {username}.")
 
 
@@ -122,10 +124,13 @@ async def change_end_date(ctx: Ctx, users: UsersDep, username: FromPath[str]) ->
         ends_at = _read_end_date(form)
         await actions.change_user(ctx.action, users, username, ends_at=ends_at, expected_epoch=form.epoch())
     except BadInput as error:
-        return await _dialog(ctx, await users.show(username), " ".join(by_field(error).values()), 422)
+        return await _dialog(ctx, users, username, " ".join(by_field(error).values()), 422)
     except LastAdministrator:
-        return await _dialog(ctx, await users.show(username), _LAST_ADMIN, 409)
-    return ctx.redirect(f"{HOME}/users/{username}", f"{'Saved' if ends_at else 'Removed'} the end date of {username}.")
+        return await _dialog(ctx, users, username, _LAST_ADMIN, 409)
+    if ends_at is None:
+        return ctx.redirect(f"{HOME}/users/{username}", f"Removed the end date of {username}.")
+    toast = _toast(f"Saved the end date of {username}.", await users.find_other_accounts(username))
+    return ctx.redirect(f"{HOME}/users/{username}", toast)
 
 
 @post("/users/{username:str}/disable", **performs(catalog.USER_CHANGE))
@@ -135,8 +140,9 @@ async def disable_user(ctx: Ctx, users: UsersDep, username: FromPath[str]) -> Re
     try:
         await actions.change_user(ctx.action, users, username, disabled=True, expected_epoch=form.epoch())
     except LastAdministrator:
-        return await _dialog(ctx, await users.show(username), _LAST_ADMIN, 409)
-    return ctx.redirect(f"{HOME}/users/{username}", f"Disabled {username}.")
+        return await _dialog(ctx, users, username, _LAST_ADMIN, 409)
+    toast = _toast(f"Disabled {username}.", await users.find_other_accounts(username))
+    return ctx.redirect(f"{HOME}/users/{username}", toast)
 
 
 @post("/users/{username:str}/enable", **performs(catalog.USER_CHANGE))
@@ -174,7 +180,7 @@ async def confirm_delete(ctx: Ctx, users: UsersDep, api_tokens: ApiTokensDep, us
     """Shows the dialog, with the service tokens that will keep working."""
     user = await users.show(username)
     tokens, _ = await api_tokens.listed(user.username, offset=0)
-    return await _dialog(ctx, user, tokens=tokens)
+    return await _dialog(ctx, users, username, tokens=tokens)
 
 
 @post("/users/{username:str}/delete", **performs(catalog.USER_DELETE))
@@ -183,12 +189,22 @@ async def delete_user(ctx: Ctx, users: UsersDep, api_tokens: ApiTokensDep, usern
     user = await users.show(username)
     tokens, _ = await api_tokens.listed(user.username, offset=0)
     if (await ctx.form()).text("typed").strip() != user.username:
-        return await _dialog(ctx, user, f"Type {user.username} to confirm.", 422, tokens)
+        return await _dialog(ctx, users, username, f"Type {user.username} to confirm.", 422, tokens)
+    others = await users.find_other_accounts(username)
     try:
         await actions.delete_user(ctx.action, users, username)
     except LastAdministrator:
-        return await _dialog(ctx, user, _LAST_ADMIN, 409, tokens)
-    return ctx.redirect(f"{HOME}/users", f"Deleted {username}.")
+        return await _dialog(ctx, users, username, _LAST_ADMIN, 409, tokens)
+    return ctx.redirect(f"{HOME}/users", _toast(f"Deleted {username}.", others))
+
+
+def _toast(text: str, others: Sequence[AccountInfo]) -> Flash:
+    """Adds the person's other enabled accounts to a message. The link keeps the toast open."""
+    if not others:
+        return Flash("good", text)
+    names = ", ".join(other.username for other in others)
+    link = Link("Open account", f"/users/{others[0].username}")
+    return Flash("good", f"{text} This person may still have access as {names}.", link)
 
 
 def _read_end_date(form: FormData) -> datetime | None:
@@ -206,20 +222,27 @@ async def _new_user_dialog(
 
 
 async def _dialog(
-    ctx: RequestContext, user: AccountInfo, error: str = "", status: int = 200, tokens: Sequence[ApiToken] = ()
+    ctx: RequestContext,
+    users: Users,
+    username: str,
+    error: str = "",
+    status: int = 200,
+    tokens: Sequence[ApiToken] = (),
 ) -> Response[str]:
     """Renders the dialog that the last part of the path names."""
+    user, action = await users.show(username), ctx.request.scope["path"].rpartition("/")[2]
     ends_at = f"{local(from_ms(user.ends_at_ms)):%Y-%m-%dT%H:%M}" if user.ends_at_ms else ""
     page = {
         "ends_at": (await ctx.form()).text("ends_at") if error else ends_at,
         "queues": (await ctx.form()).text("queues") if error else ", ".join(user.queues or ()),
         "selected": (await ctx.form()).choices("roles", Role) if error else user.roles,
-        "action": ctx.request.scope["path"].rpartition("/")[2],
+        "action": action,
         "user": user,
         "roles": ROLES,
         "error": error,
         "reason": ctx.action.reason if error else "",
         "service_tokens": [token.name for token in tokens if token.kind is TokenKind.SERVICE],
+        "other_accounts": await users.find_other_accounts(username) if action in _ENDS_ACCESS else (),
     }
     return await ctx.render_dialog("users/confirm.html", page, PageInfo(user.username, "users"), status=status)
 

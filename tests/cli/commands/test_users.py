@@ -2,8 +2,10 @@
 
 import pytest
 
+from leaseforge_auth import keys
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run
+from tests.support.raw_client import raw_client
 
 pytestmark = pytest.mark.usefixtures("server_settings")
 
@@ -82,3 +84,28 @@ def test_queues_are_set_changed_and_removed(run: Run) -> None:
 
     run("users", "queues", "ada", "--all")
     assert run("users", "list").out.endswith(" -\n")
+
+
+@pytest.mark.parametrize("command", [("disable",), ("end-date", "2999-01-31"), ("delete", "--yes")])
+def test_ending_access_names_the_other_enabled_accounts_of_the_person(run, command):
+    second = "ada@x.org-0123456789ab"
+    for name in ("ada@x.org", second, "ada@x.org.uk"):
+        run("users", "create", name, "--role", "admin", "--generate")
+
+    ended = run("users", command[0], "Ada@x.org", *command[1:])
+
+    assert ended.code == ExitCode.OK
+    assert ended.err == f"warning: {second} (admin) is still enabled, and may belong to the same person\n"
+    assert run("users", "end-date", second, "never").err == ""
+
+
+def test_an_address_that_is_no_username_names_its_account(run, redis_url):
+    run("users", "create", "ada@x.org", "--role", "viewer", "--generate")
+    with raw_client(redis_url) as raw:
+        raw.hset(keys.account("ada@x.org"), "email", "lovelace@x.org")
+
+    ended = run("users", "disable", "lovelace@x.org")
+
+    assert ended.code == ExitCode.FAILED
+    assert "ada@x.org (viewer) is still enabled" in ended.err
+    assert "lovelace@x.org" in run("users", "list").out

@@ -26,12 +26,12 @@ end
 -- Returns the fields of an account without its password hash, or nil.
 local function account_fields(username, key)
   local account = redis.call('HMGET', key, 'epoch', 'password', 'roles', 'origin', 'disabled', 'created_at', 'changed_at',
-    'last_login_at', 'ends_at')
+    'last_login_at', 'ends_at', 'email')
   if not account[1] then
     return nil
   end
   return { username, (account[2] or '') ~= '' and '1' or '', account[3] or '', account[4] or '', account[5] or '', account[6] or '',
-    account[7] or '', account[8] or '', account[1], account[9] or '', has_ended(account[9]) and '1' or '' }
+    account[7] or '', account[8] or '', account[1], account[9] or '', has_ended(account[9]) and '1' or '', account[10] or '' }
 end
 
 -- Returns the usernames that equal `username` except for letter case. Installations have few accounts.

@@ -242,7 +242,7 @@ async def test_an_error_of_the_provider_is_reported(error: str, kind: str, statu
         (400, {"error": "invalid_grant"}, "sso-lost"),
         (401, {"error": "invalid_client"}, "sso-misconfigured"),
         (400, {"error": "unauthorized_client"}, "sso-misconfigured"),
-        (403, {}, "sso-lost"),
+        (403, {}, "sso-misconfigured"),
         (500, {}, "sso-unavailable"),
         (429, {}, "sso-unavailable"),
         (302, {}, "sso-misconfigured"),

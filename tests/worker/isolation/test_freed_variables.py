@@ -1,0 +1,88 @@
+"""A child process frees the variables of an attempt before it reports the end."""
+
+import pytest
+
+from leaseforge import Client
+from tests.support.leaseforge_processes import LEASEFORGE
+
+pytestmark = [pytest.mark.slow, pytest.mark.linux]
+
+TASKS = """
+import asyncio, gc, os, weakref
+from contextlib import suppress
+from leaseforge import Context, StepFailed, Steps, task
+from leaseforge.celery import Celery
+
+gc.disable()
+held = weakref.WeakSet()
+app = Celery("site", worker_pool="prefork", task_default_queue="default")
+
+class Large:
+    def __init__(self):
+        held.add(self)
+
+def fail():
+    large = Large()
+    raise ValueError("broken")
+
+@task(isolate=True)
+def count() -> list[int]:
+    return [os.getpid(), len(held)]
+
+@task(isolate=True, max_attempts=1)
+def plain() -> None:
+    fail()
+
+@task(isolate=True, max_attempts=1)
+def after_collections() -> None:
+    large = Large()
+    gc.collect()
+    fail()
+
+@task(isolate=True, max_attempts=1)
+async def coroutine() -> None:
+    fail()
+
+@task(isolate=True, max_attempts=1, timeout=0.2)
+async def timed_out() -> None:
+    large = Large()
+    await asyncio.sleep(60)
+
+@task(isolate=True, max_attempts=2, retry_delay=0.01)
+def step() -> None:
+    Steps().run("fail", fail)
+
+@task(isolate=True, max_attempts=1)
+def handled_step() -> None:
+    with suppress(StepFailed):
+        Steps().run("fail", fail)
+
+@task(isolate=True)
+def waiting() -> None:
+    large = Large()
+    Steps().sleep("nap", 0.01)
+
+@app.task(name="celery", autoretry_for=(ValueError,), max_retries=1, default_retry_delay=0.01)
+def celery():
+    fail()
+"""
+
+
+def test_a_child_process_keeps_no_variables_of_attempts_that_raised(processes, redis_url, tmp_path):
+    (tmp_path / "large_tasks.py").write_text(TASKS)
+    settings = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
+    processes([*LEASEFORGE, "worker", "large_tasks", "--concurrency", "1"], cwd=tmp_path, env=settings)
+    ends = dict.fromkeys(["plain", "after_collections", "coroutine", "timed_out", "step", "celery"], "dead")
+    ends |= dict.fromkeys(["handled_step", "waiting"], "completed")
+
+    with Client(redis_url) as client:
+        pid, _ = client.result(client.enqueue("count"), timeout=60)
+        found = {
+            name: (
+                client.wait(client.enqueue(name), timeout=60).state,
+                client.result(client.enqueue("count"), timeout=60),
+            )
+            for name in ends
+        }
+
+    assert found == {name: (state, [pid, 0]) for name, state in ends.items()}

@@ -151,15 +151,16 @@ def sync_store(redis_url: str) -> Iterator[SyncStore]:
 
 @pytest.fixture(scope="module")
 def paused_incident_loops() -> Iterator[None]:
-    """Keeps the application that a file's tests share from evaluating incidents and sending alerts on a timer.
+    """Keeps the application that a file's tests share from evaluating incidents, alerting and trimming on a timer.
 
     A round in the middle of a test would cache or store what it finds in half of the test's data.
     Tests call `evaluate_incidents` and `dispatch_alerts` instead.
     """
     with pytest.MonkeyPatch.context() as patch:
-        # Both loops wait before their first round.
+        # These loops wait before their first round.
         patch.setattr("leaseforge_control.background.incident_evaluator.EVERY_S", 86_400)
         patch.setattr("leaseforge_control.background.alert_dispatcher.IDLE_S", 86_400)
+        patch.setattr("leaseforge_control.background.statistics_rollup.TRIM_EVERY_S", 86_400)
         yield
 
 

@@ -59,11 +59,16 @@ async def evaluate_incidents(store: Store, *, after_s: float = 0, evaluator: Inc
 
 
 async def expire_jobs(store: Store, raw: Any, queue: str, number: int) -> None:
-    """Lets jobs expire, and adds their statistics to the larger buckets without waiting 10 seconds."""
+    """Lets jobs expire, and rolls up their statistics."""
     await store.run(
         enqueue_jobs([new_job("echo", queue=queue, expires_at=datetime(2020, 1, 1, tzinfo=UTC)) for _ in range(number)])
     )
     await store.run(exchange_call(queue, run_id=RUN_ID, number=next(NUMBERS), lease_ms=60_000, want=number))
+    await roll_up_now(store, raw, queue)
+
+
+async def roll_up_now(store: Store, raw: Any, queue: str) -> None:
+    """Adds the queue's statistics to the larger buckets without waiting 10 seconds."""
     buckets = sorted(int(key.rpartition(b":")[2]) for key in raw.keys(queue_key(queue, "stats:10:*")))
     for bucket in buckets:
         raw.rename(queue_key(queue, f"stats:10:{bucket}"), queue_key(queue, f"stats:10:{bucket - 5}"))

@@ -6,6 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.model.errors import StoreFull
 from leaseforge.model.jobs import JobState
 from leaseforge.model.validation import new_job
@@ -18,6 +19,9 @@ from tests.faults.workers import Crew, log_lines, probe
 from tests.support.processes import Process
 from tests.support.waiting import eventually
 from tests.worker.workers import all_ended, ended, enqueue, many, the_job
+
+KEEP = {"keep": 1000}
+"""Without a limit of its own, a queue in a full Redis removes the completed jobs that the tests count."""
 
 
 async def test_a_full_server_refuses_new_jobs_and_lets_all_others_end(
@@ -37,6 +41,7 @@ async def test_a_full_server_refuses_new_jobs_and_lets_all_others_end(
                 *many("work", 10, {"ms": 5}, delay_ms=1500),
                 *many("breaks", 5, **retried),
             )
+            await store.run(configure_queue("default", KEEP))
             client.config_set("maxmemory", 1)
 
             with pytest.raises(StoreFull):
@@ -74,6 +79,8 @@ async def test_follow_ups_for_another_queue_are_forwarded_although_redis_is_full
         await enqueue(store, new_job("work", {"ms": 1}, queue="other", idempotency_key="taken"))
         with server.client() as client:
             [parent] = await enqueue(store, new_job("fans_out", {"other": "other", "taken_key": "taken"}, delay_ms=500))
+            for queue in ("default", "other"):
+                await store.run(configure_queue(queue, KEEP))
             client.config_set("maxmemory", 1)
             assert (await ended(store, parent)).state is JobState.COMPLETED
 

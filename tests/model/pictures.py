@@ -12,7 +12,7 @@ import msgspec
 
 from leaseforge.model.jobs import JobState
 from tests.model.clockwork import GRID_MS, Entry
-from tests.support.audit import PARTS, Snapshot
+from tests.support.audit import MEMORY_CHECKS, PARTS, Snapshot
 
 STATES = tuple(str(state) for state in JobState)
 ENDED = frozenset({"completed", "cancelled", "dead", "deleted"})
@@ -213,7 +213,7 @@ class _Reader:
         picture = self._picture
         match name:
             case "meta":
-                self._raw_meta = _texts(value)
+                self._raw_meta = {field: word for field, word in _texts(value).items() if field not in MEMORY_CHECKS}
                 picture.meta = {
                     field: self._meta_word(field, word) for field, word in self._raw_meta.items() if field != "journal"
                 }

@@ -3,15 +3,21 @@
 After every call the answer and every key must be as the model has them. LEASEFORGE_TEST_SEED repeats a run.
 """
 
+import hashlib
 import os
 import random
+import re
 from collections.abc import Iterator
+from dataclasses import replace
+from functools import cache
 
 import pytest
 from hypothesis import HealthCheck, seed, settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.store import call
+from leaseforge.store.scripts import SCRIPTS, Script
 from leaseforge.store.sync_store import connect_sync
 from tests.model.actions import ACTIONS, FIRST, Action, Ending, Enqueue, Exchange, Order
 from tests.model.comparison import Comparison
@@ -37,7 +43,26 @@ class EngineMachine(RuleBasedStateMachine):
 
 
 @pytest.fixture
-def machine(redis_url: str) -> Iterator[type[EngineMachine]]:
+def without_early_drops(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Raises the shares of lib/memory.lua out of reach. What goes above them is a random choice, which has no model.
+
+    tests/engine/test_memory_short.py covers it.
+    """
+    load = SCRIPTS.load
+
+    @cache
+    def load_changed(name: str) -> Script:
+        text = re.sub(r"(_ABOVE = )0\.\d+", r"\1math.huge", load(name).text)
+        return replace(load(name), text=text, sha=hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest())
+
+    monkeypatch.setattr(SCRIPTS, "load", load_changed)
+    call._load_for_queue.cache_clear()
+    yield
+    call._load_for_queue.cache_clear()
+
+
+@pytest.fixture
+def machine(redis_url: str, without_early_drops: None) -> Iterator[type[EngineMachine]]:
     """The machine on the test's database; whatever it did to the server is undone."""
     with connect_sync(redis_url) as store, raw_client(redis_url) as raw:
         comparison = Comparison(raw, store)

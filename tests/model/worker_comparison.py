@@ -6,6 +6,7 @@ from typing import Any
 
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.follow_ups import FORWARDED_KEY_MS, ForwardResult, forward_follow_ups
+from leaseforge.core.transitions.trimming import trim_call
 from leaseforge.core.transitions.worker import (
     ExchangeResult,
     Outcome,
@@ -38,6 +39,7 @@ class WorkerComparison(ComparisonBase):
                 stored = self._store.run(enqueue_jobs(jobs))
             except StoreFull:
                 assert self._full_for
+                self._models[queue].trim(*(int(value) for _, value in trim_call(queue).args))
             else:
                 assert not self._full_for
                 assert [(str(one.answer), one.id) for one in stored] == self._models[queue].enqueue(jobs)

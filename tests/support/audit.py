@@ -11,6 +11,8 @@ TERMINAL = frozenset({"completed", "dead", "cancelled", "deleted"})
 PARTS = ("in", "out", "log", "history", "corrupt", "steps")
 """What may stand behind a job's record key."""
 SEQUENCE_DIGITS = 16
+MEMORY_CHECKS = ("room_seen_at", "no_room")
+"""Fields of `meta` that only save Redis the work of checking its memory again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +87,7 @@ def snapshot(client: Any, queue: str) -> Snapshot:
         records=records,
         parts=parts,
         sets=dict(zip(STATES, map(_members, members), strict=True)),
-        meta=_text(meta),
+        meta={name: value for name, value in _text(meta).items() if name not in MEMORY_CHECKS},
         counts={name: int(value) for name, value in _text(counts).items()},
         wake=wake,
         others=others,

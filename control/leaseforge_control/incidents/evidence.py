@@ -73,7 +73,9 @@ def _find_rescued(workers: Collection[str], completed: Sequence[Job]) -> Plan[li
     """Finds the jobs that failed only on these workers and completed on another. Returns when each one failed."""
     retried = [job for job in completed if job.worker not in workers and (_count_failures(job) or job.replays)]
     jobs = yield from Pipeline([job_call(job.queue, job.id) for job in retried[:MAX_HISTORIES]])
-    failures = [[each for each in job.history if each.outcome in ("failed", "timeout")] for job in jobs if job]
+    # A dropped attempt may have failed on another worker.
+    histories = [job.history for job in jobs if job and not job.has_dropped_details]
+    failures = [[each for each in history if each.outcome in ("failed", "timeout")] for history in histories]
     return [
         [each.started_at for each in attempts]
         for attempts in failures

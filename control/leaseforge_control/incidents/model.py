@@ -7,6 +7,7 @@ from functools import lru_cache
 from typing import Literal
 from urllib.parse import urlencode
 
+from leaseforge.core.transitions.trimming import Dropped
 from leaseforge.features.journal.lag import JournalLag
 from leaseforge.features.leases.stalls import Stalls
 from leaseforge.features.schedules.model import ScheduleInfo
@@ -294,4 +295,5 @@ class Signals:
     journal_error: str = ""
     expired: Mapping[str, Expired] = field(default_factory=dict)
     expiring_tokens: Sequence[ExpiringToken] = ()
+    dropped: Mapping[str, Dropped] = field(default_factory=dict)
     older_workers_since: datetime | None = None

@@ -29,6 +29,7 @@ from leaseforge_control.incidents.expiry import count_expired
 from leaseforge_control.incidents.failovers import FailoverWatcher
 from leaseforge_control.incidents.failure_rules import find_spikes
 from leaseforge_control.incidents.families import find_child_errors
+from leaseforge_control.incidents.memory import count_dropped
 from leaseforge_control.incidents.model import ERROR_WINDOW, Incident, Signals
 from leaseforge_control.incidents.outages import find_failing_types
 from leaseforge_control.incidents.passed_over import watch_jobs
@@ -146,6 +147,7 @@ async def read_signals(store: Store, snapshot: Snapshot, previous: Signals) -> S
         deploys=await store.run(list_deploys()),
         expired=await store.run(count_expired(snapshot.queues)),
         expiring_tokens=await store.run(find_expiring_tokens(snapshot)),
+        dropped=await store.run(count_dropped(snapshot.queues)),
         servers=await store.servers(),
         journal=await store.run(read_journal_lag()),
     )

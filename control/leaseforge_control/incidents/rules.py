@@ -11,6 +11,7 @@ from leaseforge.model.jobs import ENDED, Job
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.incidents.expiry import check_expiry
 from leaseforge_control.incidents.failure_rules import check_crashes, check_errors, describe_unknown_type
+from leaseforge_control.incidents.memory import check_dropped
 from leaseforge_control.incidents.model import Action, Incident, Signals, incident_key, jobs_unit
 from leaseforge_control.incidents.reminders import check_older_workers, check_paused_keys
 from leaseforge_control.incidents.stall_rules import check_stalls
@@ -38,6 +39,7 @@ def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]
         *check_errors(snapshot, signals),
         *(incident for queue in snapshot.queues for incident in _check_queue(queue, snapshot, signals)),
         *check_expiry(signals),
+        *check_dropped(signals),
         *check_stalls(signals.stalls),
         *_check_schedules(snapshot, signals),
         *(incident for queue in snapshot.queues for incident in check_paused_keys(queue, snapshot.now)),

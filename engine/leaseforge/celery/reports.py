@@ -9,6 +9,7 @@ from leaseforge.celery.settings import logger
 from leaseforge.model.limits import MAX_LOG_LINE_BYTES
 from leaseforge.model.payloads import decode_result, encode_json
 
+# lib/details.lua keeps the lines that start with these texts when Redis is short of memory.
 _STATE_LINE = "state: "
 _ERROR_LINE = "arguments of the error: "
 

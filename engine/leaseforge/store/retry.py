@@ -83,6 +83,10 @@ def suggests_failover(error: Exception) -> bool:
 
 
 CONNECTION_LIMIT_ADVICE = "raise maxclients, choose a plan with more connections, or run fewer processes"
+_FULL_ADVICE = (
+    "Waiting, dead and completed jobs use its memory: System in the console shows which. "
+    "Raise maxmemory, delete jobs, or lower keep, keep_for or keep_result"
+)
 _PERMISSION_ADVICE = (
     "The Redis user lacks a permission: connect as a user that may do this, or apply the output of `leaseforge acl`"
 )
@@ -133,7 +137,7 @@ def to_store_error(error: Exception) -> LeaseforgeError:
     if str(error).startswith("MISCONF"):
         return StoreDiskFailing(f"Redis cannot write to its disk. Free space before you stop Redis: {error}")
     if isinstance(error, faults.OutOfMemoryError) or str(error).startswith("OOM"):
-        return StoreFull(f"Redis takes no new data: {error}")
+        return StoreFull(f"Redis takes no new data: {str(error).rstrip('.')}. {_FULL_ADVICE}")
     if isinstance(error, faults.MovedError):
         return StoreUnavailable(
             "Redis is a cluster, and another node has this data. "

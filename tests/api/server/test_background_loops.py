@@ -7,16 +7,21 @@ from datetime import UTC, datetime
 import pytest
 from structlog.testing import capture_logs
 
+from leaseforge.model import limits
+from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import system_key
 from leaseforge.observability import heartbeats
 from leaseforge_api import runtime
 from leaseforge_api.server import query_check
+from leaseforge_control.background import statistics_rollup
 from leaseforge_control.background.wait_counter import WaitCounter
 from leaseforge_control.incidents import rules
 from leaseforge_control.incidents.model import Incident
 from leaseforge_control.incidents.store import list_open, sync_incidents
 from tests.api.conftest import PASSWORD, serving
 from tests.support import eventually
+from tests.support.live_queue import LiveQueue
+from tests.support.memory import complete
 
 LOOPS = {
     "alerts": (runtime, "run_alert_dispatcher"),
@@ -51,6 +56,16 @@ async def test_crashed_loops_are_restarted_and_fail_the_liveness_probe_if_they_s
 
     assert (enqueued.status_code, login.status_code, at_first.status_code) == (201, 200, 200)
     assert (later.status_code, later.json()) == (503, {"status": "failing", "loops": list(LOOPS)})
+
+
+async def test_a_server_trims_a_queue_that_has_no_worker(store, redis_url, monkeypatch):
+    monkeypatch.setattr(statistics_rollup, "TRIM_EVERY_S", 0)
+    with LiveQueue(redis_url) as queue:
+        old, new = complete(queue, 2)
+        queue.age("completed", [old], 2 * limits.KEEP_ENDED_MS)
+
+        async with serving(store):
+            await eventually(lambda: [job.id for job in queue.jobs(JobState.COMPLETED)] == [new])
 
 
 @pytest.mark.parametrize("damaged", [b"{", b'{"id":"\xff"}', b"[]"])

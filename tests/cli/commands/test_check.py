@@ -59,6 +59,17 @@ def test_each_user_passes_and_nothing_is_left_or_refused(redis_url: str, admin: 
     assert (admin.dbsize(), admin.acl_log()) == (0, [])
 
 
+@pytest.mark.parametrize(("limit", "level"), [("0", "warning"), ("1gb", "ok")])
+def test_a_redis_without_a_memory_limit_gets_a_warning(redis_url: str, admin: Any, limit: str, level: str) -> None:
+    admin.config_set("maxmemory", limit)
+    try:
+        findings = json.loads(run(redis_url, "--json").stdout)["findings"]
+    finally:
+        admin.config_set("maxmemory", 0)
+
+    assert [finding["level"] for finding in findings if finding["check"] == "memory"] == [level]
+
+
 @pytest.mark.parametrize(
     ("change", "role", "expected"),
     [

@@ -3,9 +3,13 @@
 import re
 
 import pytest
+from msgspec import msgpack
 
 from leaseforge import StepFailed, Steps, current_context, task
 from leaseforge.model.validation import new_job
+from tests.support.live_queue import LiveQueue
+from tests.support.memory import fail
+from tests.support.raw_client import raw_client
 from tests.support.secure_redis import secure_url
 from tests.worker.workers import a_worker, ended, enqueue
 
@@ -41,3 +45,20 @@ async def test_each_step_counts_from_one(operator, store, redis_url, reserves_at
     page = await operator.text(f"/console/jobs/{job_id}")
 
     assert re.findall(r"Attempt (\d) of 3 failed", page) == list(numbers)
+
+
+async def test_dropped_attempts_leave_the_numbers_right_and_are_no_idle_time(operator, redis_url):
+    with LiveQueue(redis_url, "default") as queue:
+        [job_id] = fail(queue, 1, times=5)
+    with raw_client(redis_url) as raw:
+        key = queue.record_key(job_id, ":history")
+        first, second, third, *_ = raw.lrange(key, 0, -1)
+        raw.lset(key, 0, msgpack.encode(msgpack.decode(first) | {"s": 1000, "e": 2000}))
+        for dropped in (second, third):
+            raw.lrem(key, 1, dropped)
+        raw.hset(queue.record_key(job_id), "details_dropped", 1)
+
+    page = await operator.text(f"/console/jobs/{job_id}")
+
+    assert re.findall(r"Attempt (\d) of 5 failed", page) == ["1", "4", "5"]
+    assert ("No record for" in page, "Idle for" in page) == (True, False)

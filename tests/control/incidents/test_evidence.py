@@ -4,13 +4,17 @@ import pytest
 
 from leaseforge import Retry, Steps, current_context, task
 from leaseforge.celery import Celery
+from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.workers.model import Command, WorkerState
 from leaseforge.features.workers.registration import command_worker
 from leaseforge_control.alerts.model import AlertFilter
+from leaseforge_control.incidents import evidence
 from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.live.snapshot_cache import read_snapshot
 from tests.control.incidents.attempts import start_retries
 from tests.support import eventually
+from tests.support.live_queue import LiveQueue
+from tests.support.memory import fail
 from tests.support.secure_redis import secure_url
 from tests.worker.workers import a_worker, counts, enqueue, many
 
@@ -113,6 +117,17 @@ async def test_a_worker_whose_jobs_complete_elsewhere_is_blamed_once_nothing_els
             blamed = await find_blamed_after(bad, retry(store))
 
     assert (may_be_an_outage, may_always_fail_once, blamed) == ("", "", bad.run_id)
+
+
+@pytest.mark.parametrize(("has_dropped_details", "rescued"), [(False, 1), (True, 0)])
+def test_a_job_that_lost_attempts_is_no_evidence_against_a_worker(redis_url, has_dropped_details, rescued):
+    with LiveQueue(redis_url) as queue:
+        [job_id] = fail(queue, 1, times=1, dies=False, delay_ms=0)
+        queue.settle(queue.claim_one(run_id="w2"), Outcome.COMPLETE)
+        if has_dropped_details:
+            queue.raw.hset(queue.record_key(job_id), "details_dropped", 1)
+
+        assert len(queue.run(evidence._find_rescued(["w1"], [queue.job(job_id)]))) == rescued
 
 
 @pytest.mark.parametrize("max_attempts", [1, 5])

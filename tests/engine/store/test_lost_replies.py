@@ -11,6 +11,7 @@ from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.job_actions import delete_job, retry_job
 from leaseforge.core.transitions.mark_error_known import mark_error_known
 from leaseforge.core.transitions.queue_actions import pause_queue, purge_queue, resume_queue
+from leaseforge.core.transitions.trimming import NOTHING_DROPPED, take_dropped_call
 from leaseforge.core.transitions.worker import (
     Outcome,
     Settlement,
@@ -110,6 +111,11 @@ async def take_wake_tokens(door: AnyStore, live_queue: LiveQueue) -> None:
     assert await door.run(take_wake_tokens_call([live_queue.name])) == []  # so a worker asks the queue after an error
     live_queue.sweep()
     assert live_queue.take_wake_token()
+
+
+async def take_dropped(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.raw.hset(live_queue.key("meta"), "details_dropped", 3)
+    assert await door.run(take_dropped_call(live_queue.name)) == NOTHING_DROPPED, "no report is logged twice"
 
 
 async def tick(door: AnyStore, live_queue: LiveQueue) -> None:
@@ -217,6 +223,7 @@ SCENARIOS: dict[Scenario, set[str]] = {
     renew: {"renew"},
     check_idle: {"check_idle"},
     take_wake_tokens: {"take_wake_tokens"},
+    take_dropped: {"take_dropped"},
     tick: {"sweep"},
     batch: {"start_batch", "add_members", "set_batch_producer", "receive_reports", "mark_reported"},
     schedule: {"write_schedule", "fire_schedule", "delete_schedule"},

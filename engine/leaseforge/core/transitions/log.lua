@@ -1,6 +1,7 @@
 -- log: adds lines to the log of a running job
 --
 -- Lines are numbered within the attempt, so a repeated call adds none twice. The last 200 lines of a job are kept.
+-- While Redis is almost full, only the lines that the Celery adapter reads are stored.
 --
 -- keys guard, counts
 -- ARGV[1] id    text the job
@@ -9,7 +10,7 @@
 -- ARGV[4...] line text
 -- returns ok, cancelled (stored, but the handler should stop), fenced
 -- flags allow-oom
--- uses queue
+-- uses queue, details
 local function log(K, A)
   local id, token, first = A[1], A[2], tonumber(A[3])
   local job = load_claimed_job(id, token)
@@ -21,12 +22,20 @@ local function log(K, A)
   local logged_fence, logged = string.match(job.logged or '', '^(%d+):(%d+)$')
   local last = logged_fence == fence and tonumber(logged) or 0
   local key = record_key(id) .. ':log'
+  local is_full, has_dropped = is_almost_full(), false
   for i = 4, #A do
     local number = first + i - 4
     if number > last then
-      redis.call('RPUSH', key, cmsgpack.pack({ number, NOW, fence, A[i] }))
+      if is_full and not is_celery_line(A[i]) then
+        has_dropped = true
+      else
+        redis.call('RPUSH', key, cmsgpack.pack({ number, NOW, fence, A[i] }))
+      end
       last = number
     end
+  end
+  if has_dropped then
+    note_dropped_details(id)
   end
   redis.call('LTRIM', key, -200, -1)
   redis.call('HSET', record_key(id), 'logged', fence .. ':' .. text(last))

@@ -6,17 +6,18 @@
 --
 -- A completed job whose `keep_until` has not passed only leaves its set. Its keys expire at that time.
 -- Deleted jobs are erased after a day, or at once while Redis is more than 80 % full.
+-- While Redis is short of memory, lib/room.lua frees more.
 --
--- keys guard, meta, counts, completed, cancelled, dead, deleted
+-- keys guard, meta, counts, ready, scheduled, retrying, completed, cancelled, dead, deleted
 -- ARGV[1] trim_limit  int maximum number of jobs to remove, 1 to 500
 -- ARGV[2] recent_ms   int jobs that ended less than this long ago are kept
 -- ARGV[3] age_ms      int maximum age of completed and cancelled jobs
 -- ARGV[4] keep        int maximum number of completed, and of cancelled jobs
 -- ARGV[5] dead_age_ms int maximum age of dead jobs
 -- ARGV[6] dead_keep   int maximum number of dead jobs
--- returns number of jobs removed, 1 if the limit was reached
+-- returns number of jobs removed, 1 to call again at once
 -- flags allow-oom
--- uses queue, deletion
+-- uses queue, deletion, removal, room
 
 -- Returns the number of entries that it removed from `deleted`.
 local function trim_deleted(K, limit)
@@ -51,35 +52,18 @@ local function trim(K, A)
     local amount = math.min(left, math.max(expired, redis.call('ZCARD', K[state]) - keep))
     if amount > 0 then
       local ids = redis.call('ZRANGE', K[state], '-inf', recent, 'BYSCORE', 'LIMIT', 0, amount)
-      if #ids > 0 then
-        -- The job is in another state, so only this wrong entry is removed, never the job.
-        local ended = {}
-        for _, id in ipairs(ids) do
-          local job = read_indexed(id)
-          if job and job.state ~= state then
-            count('dropped')
-          elseif job and state == 'completed' and int_or_zero(job.keep_until) > NOW then
-            unlist_job(id, job)
-            for _, suffix in ipairs(job_key_suffixes()) do
-              redis.call('PEXPIREAT', record_key(id) .. suffix, text(int_or_zero(job.keep_until)))
-            end
-            removed = removed + 1
-          else
-            ended[#ended + 1] = id
-            unlist_job(id, job)
-            leave_group(id, job and job.fp)
-          end
-        end
-        redis.call('ZREM', K[state], unpack(ids))
-        delete_job_keys(ended)
-        removed = removed + #ended
-        left = left - #ids
-      end
+      removed, left = removed + remove_ended(K, state, ids), left - #ids
     end
+  end
+  local erased = trim_deleted(K, left)
+  local has_more = left == erased
+  if not has_more and memory_above(DROP_DETAILS_ABOVE) then
+    local early
+    early, has_more = make_room(K, left - erased, tonumber(A[2]))
+    removed = removed + early
   end
   if removed > 0 then
     count('trimmed', removed)
   end
-  local erased = trim_deleted(K, left)
-  return { removed + erased, left == erased and 1 or 0 }
+  return { removed + erased, has_more and 1 or 0 }
 end

@@ -18,6 +18,7 @@ from leaseforge.store.server_check import (
     Finding,
     check_info,
     check_layout,
+    check_memory_limit,
     check_replay,
     check_timing,
     enforce,
@@ -69,6 +70,8 @@ async def _inspect_primary(
     found = list(check_info(info, store.address.kind))
     if found[0].check == "topology":
         return found
+    if every_script:  # only `leaseforge check` warns: a Redis for development has no limit
+        found.append(check_memory_limit(info))
     address, queue = _locate(store, name)
     # File permissions protect a server that listens only on a unix socket.
     if address.path is None or info.get("tcp_port"):

@@ -1,18 +1,10 @@
 -- Deleted jobs stay in `deleted` for a day, so that restore.lua can bring them back.
+-- uses memory
 local KEEP_DELETED_MS = 86400000
-
-local memory_is_high
 
 -- Returns whether this server uses more than 80 % of `maxmemory`. Deleting must then free memory at once.
 local function is_memory_high()
-  if memory_is_high == nil then
-    -- Some hosted servers refuse INFO. They count as having no limit.
-    local info = redis.pcall('INFO', 'memory')
-    info = type(info) == 'string' and info or ''
-    local limit = int_or_zero(string.match(info, '\nmaxmemory:(%d+)'))
-    memory_is_high = limit > 0 and int_or_zero(string.match(info, '\nused_memory:(%d+)')) > 0.8 * limit
-  end
-  return memory_is_high
+  return memory_above(0.8) ~= nil
 end
 
 -- Moves a job to `deleted`, or erases it. Returns whether it can be restored.

@@ -1,0 +1,46 @@
+-- Reads how full this server is. In a cluster, that is the node of the queue.
+-- uses records, settings
+
+-- Shares of `maxmemory`. Above the first two, lib/room.lua drops details and then completed jobs. Above the last,
+-- running jobs store no new details.
+local DROP_DETAILS_ABOVE = 0.7
+local DROP_COMPLETED_ABOVE = 0.95
+local STORE_NO_DETAILS_ABOVE = 0.98
+
+local RECHECK_MS = 100
+
+local memory
+
+-- Returns `used` and `limit` in bytes, as they were at the script's first call. Some hosted servers refuse INFO or hide
+-- the limit. They count as having none: 0.
+local function read_memory()
+  if not memory then
+    local info = redis.pcall('INFO', 'memory')
+    local function read(field)
+      local _, last = string.find(type(info) == 'string' and info or '', '\n' .. field .. ':', 1, true)
+      return int_or_zero(last and string.match(info, '^%d+', last + 1))
+    end
+    -- Redis does not count the buffers of replicas and of the append-only file against its limit.
+    memory = { limit = read('maxmemory'), used = read('used_memory') - read('mem_not_counted_for_evict') }
+  end
+  return memory
+end
+
+-- Returns by how many bytes the server exceeds a share of its limit, or nil.
+local function memory_above(share)
+  local excess = read_memory().used - share * memory.limit
+  return memory.limit > 0 and excess > 0 and excess or nil
+end
+
+-- Returns whether running jobs must store no new details. INFO would make a failure a tenth more expensive, so the queue
+-- remembers for RECHECK_MS that the server had plenty of room.
+local function is_almost_full()
+  if math.abs(NOW - int_or_zero(read_meta().room_seen_at)) < RECHECK_MS then
+    return false
+  end
+  if not memory_above(DROP_DETAILS_ABOVE) then
+    read_meta().room_seen_at = NOW_TEXT
+    ignore_damage(redis.pcall('HSET', PREFIX .. 'meta', 'room_seen_at', NOW_TEXT))
+  end
+  return memory_above(STORE_NO_DETAILS_ABOVE) ~= nil
+end

@@ -1,0 +1,47 @@
+-- Removes ended jobs whose retention is over.
+-- uses state, details
+
+-- Returns how many bytes a queue may keep of one kind of details in one state, or of completed jobs, while Redis is
+-- short of memory. So a quiet queue keeps everything.
+local function allowance()
+  return math.max((read_memory().limit - memory.used) / 10, memory.limit / 1000)
+end
+
+-- lib/room.lua cannot find a job after it has left its set. So the job loses its details now, if they would exceed the
+-- allowance in each completed job of the queue.
+local function drop_details_before_unlisting(K, id)
+  for _, kind in ipairs(memory_above(DROP_DETAILS_ABOVE) and { EARLIER_ATTEMPTS, LOG_LINES, TRACEBACKS } or {}) do
+    local bytes, kept = measure_details(id, kind)
+    if bytes * redis.call('ZCARD', K.completed) > allowance() then
+      keep_only(id, kind, kept)
+    end
+  end
+end
+
+-- Removes entries of the set `state` with their jobs. Returns the number of jobs.
+local function remove_ended(K, state, ids)
+  local ended, unlisted = {}, 0
+  for _, id in ipairs(ids) do
+    local job = read_indexed(id)
+    if job and job.state ~= state then
+      -- The job is in another state, so only this wrong entry is removed, never the job.
+      count('dropped')
+    elseif job and state == 'completed' and int_or_zero(job.keep_until) > NOW then
+      drop_details_before_unlisting(K, id)
+      unlist_job(id, job)
+      for _, suffix in ipairs(job_key_suffixes()) do
+        redis.call('PEXPIREAT', record_key(id) .. suffix, text(int_or_zero(job.keep_until)))
+      end
+      unlisted = unlisted + 1
+    else
+      ended[#ended + 1] = id
+      unlist_job(id, job)
+      leave_group(id, job and job.fp)
+    end
+  end
+  if #ids > 0 then
+    redis.call('ZREM', K[state], unpack(ids))
+    delete_job_keys(ended)
+  end
+  return #ended + unlisted
+end

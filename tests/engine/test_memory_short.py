@@ -1,0 +1,356 @@
+"""What a queue drops while Redis is short of memory, and what it never drops."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+from structlog.testing import capture_logs
+
+from leaseforge.celery import reports
+from leaseforge.core.queries.jobs import get_job_log
+from leaseforge.core.transitions.job_actions import delete_job
+from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.steps import signal_job
+from leaseforge.core.transitions.trimming import NOTHING_DROPPED, trim_all
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.journal.changes import read_changes, trim_changes
+from leaseforge.model.errors import StoreFull
+from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.validation import new_job
+from tests.engine.test_memory_full import full_server  # noqa: F401
+from tests.support.audit import differences
+from tests.support.live_queue import LiveQueue, trim_call
+from tests.support.memory import DROPPED, ERROR, MESSAGE, TRACEBACK, complete, fail, fill_to, sweep_all, write_log
+from tests.support.steps import finish_part, start
+
+DAY_MS = 86_400_000
+LINES = ["x" * 1000] * 5
+
+
+@pytest.fixture
+def queue(full_server):  # noqa: F811
+    with LiveQueue(full_server.clean_database()) as queue:
+        yield queue
+        queue.raw.config_set("maxmemory", 0)
+        queue.audit()
+        queue.raw.execute_command("FLUSHALL", "SYNC")
+
+
+def log_of(queue, job_id):
+    return [line.text for line in queue.run(get_job_log(queue.name, job_id))]
+
+
+def assert_sweeps_drop_nothing(queue):
+    before = queue.snapshot()
+    sweep_all(queue)
+    assert differences(replace(before, meta={}), replace(queue.snapshot(), meta={})) == []
+
+
+def stored(queue, state):
+    return {job_id.decode() for job_id in queue.raw.zrange(queue.key(state), 0, -1)}
+
+
+def test_nothing_is_dropped_below_70_percent(queue):
+    fail(queue, 50, times=10, lines=LINES)
+    fill_to(queue, 0.68)
+
+    assert_sweeps_drop_nothing(queue)
+
+
+def test_earlier_attempts_go_first_and_only_until_70_percent(queue):
+    ids = fail(queue, 100, times=10, lines=["charging"])
+    fill_to(queue, 0.73)
+
+    sweep_all(queue)
+
+    jobs = [queue.job(job_id) for job_id in ids]
+    assert {(job.has_dropped_details, tuple(each.number for each in job.history)) for job in jobs} == {
+        (True, (1, 10)),
+        (False, tuple(range(1, 11))),
+    }
+    assert {(job.history[-1].traceback, len(log_of(queue, job.id))) for job in jobs} == {(TRACEBACK, 10)}
+    memory = queue.raw.info("memory")
+    assert 0.67 < memory["used_memory"] / memory["maxmemory"] < 0.71
+
+
+def test_logs_go_before_tracebacks(queue):
+    ids = fail(queue, 200, times=1, lines=LINES * 4)
+    fill_to(queue, 0.72)
+
+    sweep_all(queue)
+
+    assert {len(log_of(queue, job_id)) for job_id in ids} == {0, 20}
+    assert {queue.job(job_id).history[-1].traceback for job_id in ids} == {TRACEBACK}
+
+
+@pytest.mark.parametrize("state", ["dead", "retrying", "ready"])
+def test_a_job_loses_nothing_but_its_details(queue, state):
+    ids = fail(queue, 60, times=3, dies=state == "dead", lines=LINES)
+    if state == "ready":
+        queue.make_due(*ids)
+        queue.sweep()
+    before = [queue.job(job_id) for job_id in ids]
+    fill_to(queue, 1.1)
+
+    sweep_all(queue)
+
+    after = [queue.job(job_id) for job_id in ids]
+    assert [replace(job, history=(), has_dropped_details=False) for job in after] == [
+        replace(job, history=()) for job in before
+    ]
+    assert [job.history[0].started_at for job in after] == [job.history[0].started_at for job in before]
+    assert {job.history[-1].traceback for job in after} == {TRACEBACK, DROPPED}
+
+
+def test_the_ten_newest_dead_jobs_of_each_error_group_keep_their_traceback(queue):
+    groups = [fail(queue, 100, times=1, frame=f"shop:{name}:1") for name in ("charge", "refund")]
+    fill_to(queue, 1.1)
+
+    sweep_all(queue)
+
+    for ids in groups:
+        assert {queue.job(job_id).history[-1].traceback for job_id in sorted(ids)[-10:]} == {TRACEBACK}
+    assert queue.count("details_dropped") > 150
+
+
+def test_a_quiet_queue_keeps_everything(queue):
+    fail(queue, 1, times=10, lines=LINES)
+    complete(queue, 2)
+    fill_to(queue, 0.96)
+
+    assert_sweeps_drop_nothing(queue)
+
+
+def test_attempts_stay_if_programs_read_them(queue):
+    def end(outcome, **details):
+        queue.make_due(job_id)
+        queue.settle(queue.claim_one(), outcome, **details)
+
+    [job_id] = fail(queue, 1, times=2, dies=False)
+    end(Outcome.FAIL, **ERROR, timed_out=True, abandoned=True)
+    queue.make_due(job_id)
+    finish_part(queue, queue.claim_one())
+    queue.expire(queue.claim_one().id)
+    queue.sweep()
+    end(Outcome.FAIL, **ERROR, timed_out=True)
+    end(Outcome.FAIL, **ERROR)
+    end(Outcome.RELEASE)
+    fill_to(queue, 0.99)
+    end(Outcome.SNOOZE, error_kind="Retry")
+
+    job = queue.job(job_id)
+    assert [(each.number, each.outcome, each.abandoned) for each in job.history] == [
+        (1, "failed", False),
+        (3, "timeout", True),
+        (4, "continued", False),
+        (5, "lost", False),
+        (7, "failed", False),
+        (9, "snoozed", False),
+    ]
+    assert job.error.message == MESSAGE
+
+
+def test_damaged_details_do_not_stop_the_sweep(queue):
+    ids = fail(queue, 50, times=3, lines=LINES)
+    queue.raw.set(queue.record_key(ids[0], ":log"), "other")
+    queue.raw.rpush(queue.record_key(ids[1], ":history"), b"\xc1", b"\x01")
+    fill_to(queue, 1.1)
+
+    sweep_all(queue)
+
+    assert queue.size(JobState.DEAD) == 50
+    assert queue.count("details_dropped") > 80
+
+
+@pytest.mark.parametrize(("share", "is_whole"), [(0.97, True), (0.99, False), (1.01, False)])
+def test_above_98_percent_a_failing_job_stores_no_details(queue, share, is_whole):
+    [job_id] = fail(queue, 1, times=2, dies=False)
+    queue.make_due(job_id)
+    claim = queue.claim_one()
+    fill_to(queue, share)
+
+    assert write_log(queue, claim, "charging") is ResultCode.OK
+    queue.settle(claim, Outcome.FAIL, **ERROR)
+
+    job = queue.job(job_id)
+    assert (job.failures, job.error.message, job.has_dropped_details) == (3, MESSAGE, not is_whole)
+    assert [each.traceback for each in job.history] == ([TRACEBACK] * 3 if is_whole else ["", DROPPED])
+    assert log_of(queue, job_id) == (["charging"] if is_whole else [])
+
+
+def test_above_98_percent_a_job_that_dies_replaces_the_oldest_example(queue):
+    ids = queue.add_many(15)
+    fill_to(queue, 0.99)
+
+    for job_id in ids:
+        queue.kill(job_id, **ERROR)
+
+    oldest_first = [job_id.decode() for job_id in queue.raw.zrange(queue.key("dead"), 0, -1)]
+    assert [queue.job(job_id).history[-1].traceback for job_id in oldest_first] == [DROPPED] * 5 + [TRACEBACK] * 10
+
+
+@pytest.mark.parametrize(("share", "loses_jobs"), [(0.94, False), (0.97, True)])
+def test_above_95_percent_the_oldest_completed_jobs_go(queue, share, loses_jobs):
+    ids = complete(queue, 100)
+    fill_to(queue, share)
+
+    sweep_all(queue)
+
+    removed = queue.count("trimmed_early")
+    assert 20 < removed < 70 if loses_jobs else removed == 0
+    assert stored(queue, "completed") == set(ids[removed:])
+
+
+@pytest.mark.parametrize("reason", ["keep", "keep_ms", "keep_result", "recent", "dead", "cancelled"])
+def test_other_ended_jobs_never_go_early(queue, reason):
+    if reason in ("dead", "cancelled"):
+        ids = [queue.add(payload=b"1" * 20_000) for _ in range(20)]
+        for claim in queue.claim(20):
+            queue.settle(claim, Outcome.FAIL if reason == "dead" else Outcome.CANCELLED, permanent="told_so")
+        queue.age(reason, ids, 60_000)
+    else:
+        ids = complete(queue, 20, keep_result_ms=DAY_MS if reason == "keep_result" else 0)
+    if reason in ("keep", "keep_ms"):
+        queue.run(configure_queue(queue.name, {reason: DAY_MS if reason == "keep_ms" else 500}))
+    if reason == "recent":
+        queue.age("completed", ids, -60_000)
+    fill_to(queue, 1.1)
+
+    assert_sweeps_drop_nothing(queue)
+
+
+def test_a_promised_result_stays_among_jobs_that_go(queue):
+    promised, others = complete(queue, 1, keep_result_ms=DAY_MS), complete(queue, 50)
+    fill_to(queue, 1.1)
+
+    sweep_all(queue)
+
+    assert not queue.raw.exists(queue.record_key(others[1]))
+    assert queue.job(promised[0]).result == b"1"
+
+
+def test_a_job_that_only_its_result_keeps_loses_its_log_when_it_leaves_the_lists(queue):
+    first = start(queue)
+    write_log(queue, first, *LINES * 10)
+    queue.settle(first, Outcome.COMPLETE, result=b"1", keep_result_ms=DAY_MS)
+    queue.age("completed", [first.id], 900_000)
+    complete(queue, 50)
+    fill_to(queue, 0.9)
+
+    queue.run(trim_call(queue.name, keep=50))
+
+    assert (queue.job(first.id).result, log_of(queue, first.id)) == (b"1", [])
+
+
+def test_completed_jobs_wait_for_the_journal(queue):
+    queue.run(enable_journal(max_entries=1000, when_full="refuse"))
+    ids = complete(queue, 50)
+    fill_to(queue, 1.1)
+    sweep_all(queue)
+    assert stored(queue, "completed") == set(ids)
+
+    queue.run(trim_changes(queue.name, queue.run(read_changes(queue.name, "")).cursor))
+    queue.raw.config_set("maxmemory", 0)
+    queue.age("completed", ids[:1], -1)
+    fill_to(queue, 1.1)
+    while queue.sweep(recent_ms=-60_000).full:
+        pass
+
+    assert ids[0] in stored(queue, "completed")
+    assert queue.count("trimmed_early") > 40
+
+
+@pytest.mark.parametrize("request_", ["enqueue", "signal"])
+def test_a_refused_request_makes_room_and_is_repeated(queue, request_):
+    complete(queue, 150)
+    running = start(queue)
+    fill_to(queue, 1.01)
+
+    if request_ == "enqueue":
+        assert queue.state(queue.add()) is JobState.READY
+    else:
+        assert queue.run(signal_job(running.id, "paid", b"1")) is ResultCode.OK
+
+
+def test_the_error_of_a_full_redis_says_what_uses_the_memory(queue):
+    queue.add()
+    fill_to(queue, 1.01)
+
+    with pytest.raises(StoreFull, match=r"completed jobs use its memory.*keep_result"):
+        queue.add()
+
+
+def test_the_sweep_reports_what_was_dropped_once_a_minute(queue):
+    complete(queue, 100)
+    fill_to(queue, 0.96)
+    first = [queue.sweep().dropped for _ in range(5)]
+    reported = sum(dropped.completed for dropped in first)
+    fill_to(queue, 0.97)
+    sweep_all(queue)
+
+    assert reported > 0
+    assert queue.sweep().dropped == NOTHING_DROPPED
+    queue.raw.config_set("maxmemory", 0)
+    queue.raw.hincrby(queue.key("meta"), "dropped_reported_at", -60_000)
+    assert queue.sweep().dropped == (0, queue.count("trimmed_early") - reported)
+
+
+def test_a_server_trims_queues_without_workers_but_keeps_their_dead_jobs(queue):
+    dead = fail(queue, 2, times=1)
+    old, new = complete(queue, 2)
+    deleted = queue.add()
+    queue.run(delete_job(deleted))
+    for state, ids in {"dead": dead, "completed": [old], "deleted": [deleted]}.items():
+        queue.age(state, ids, 100 * DAY_MS)
+    with LiveQueue(queue.url, "damaged") as damaged:
+        damaged.add()
+        damaged.raw.set(damaged.key("completed"), "other")
+
+    assert not queue.run(trim_all())
+    assert [stored(queue, state) for state in ("dead", "completed", "deleted")] == [set(dead), {new}, set()]
+
+    queue.run(configure_queue(queue.name, {"dead_keep": 1}))
+    queue.run(trim_all())
+    assert queue.size(JobState.DEAD) == 1
+
+
+def test_a_server_logs_what_a_queue_has_dropped(queue):
+    complete(queue, 100)
+    fill_to(queue, 0.97)
+
+    with capture_logs() as logs:
+        queue.run(trim_all())
+
+    assert [(line["event"], line["queue"], line["completed_removed"]) for line in logs] == [
+        ("memory_short", queue.name, queue.count("trimmed_early"))
+    ]
+
+
+def test_the_note_of_a_refused_follow_up_stays(queue):
+    queue.add(idempotency_key="taken", delay_ms=DAY_MS)
+    parent = start(queue)
+    write_log(queue, parent, *LINES * 30)
+    refused = new_job("other", queue=queue.name, idempotency_key="taken")
+    queue.settle(parent, Outcome.COMPLETE, follow_ups=(refused,))
+    fill_to(queue, 1.01)
+
+    sweep_all(queue)
+
+    assert log_of(queue, parent.id) == [f"follow-up {refused.id} refused: its idempotency key was used for another job"]
+
+
+def test_the_lines_that_celery_reads_are_stored_and_its_last_exception_stays(queue):
+    job, lines = start(queue), list(LINES)
+    context = SimpleNamespace(log=lines.append)
+    for number in range(100):
+        reports.report_error_arguments(context, ValueError("x" * 900, number))
+    reports.report_state(context, "PROGRESS", {"done": 3})
+    fill_to(queue, 1.01)
+
+    write_log(queue, job, *lines)
+    assert log_of(queue, job.id) == lines[len(LINES) :]
+
+    queue.settle(job, Outcome.FAIL, **ERROR, max_attempts=1)
+    sweep_all(queue)
+    assert log_of(queue, job.id) == [lines[-2]]

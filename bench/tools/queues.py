@@ -17,7 +17,7 @@ from bench.harness.measuring import Figures, Meter, count_requests
 from bench.harness.processes import Children, workers
 from bench.harness.server import QUEUE, bench_server
 from bench.workloads.filling import PAYLOAD
-from leaseforge import Client
+from leaseforge import Client, JobState
 from leaseforge.model.keys import queue_key
 from leaseforge.model.limits import MAX_BULK
 from leaseforge.model.validation import new_job
@@ -34,6 +34,7 @@ class Case:
     keys: int = 0
     limits: dict[str, Any] = field(default_factory=dict)
     share: float = 1.0
+    end: JobState = JobState.COMPLETED
 
 
 CASES = {
@@ -44,6 +45,7 @@ CASES = {
     "max_running never reached": Case(limits={"max_running": 1000}),
     "20 keys with a limit of 1": Case(keys=20, limits={"key_limit": 1}, share=0.2),
     "a follow-up for another queue": Case(task="follows", share=0.4),
+    "jobs that fail": Case(task="fails", share=0.1, end=JobState.DEAD),
 }
 
 
@@ -55,8 +57,8 @@ CASES = {
 @click.option("--idle", "idle_s", type=click.IntRange(0, 600), default=0, help="Seconds to count idle requests.")
 def main(before: Path, names: tuple[str, ...], jobs: int, rounds: int, idle_s: int) -> None:
     """Print this checkout's figures as ratios to those of BEFORE. Pairs of figures have BEFORE second."""
-    click.echo("| case | jobs/s: median | range | worker CPU | Redis CPU | outbox at the end | idle requests |")
-    click.echo("|---" * 7 + "|")
+    click.echo("| case | jobs/s: median | range | worker CPU | Redis CPU | both | outbox left | idle requests |")
+    click.echo("|---" * 8 + "|")
     for name in names or CASES:
         case = CASES[name]
         with _both_workers(case, before) as pair:
@@ -65,13 +67,14 @@ def main(before: Path, names: tuple[str, ...], jobs: int, rounds: int, idle_s: i
                 for side in (number % 2, 1 - number % 2):
                     runs[side].append(_drain(pair[side], case, round(jobs * case.share)))
             ours, theirs = runs[0][1:], runs[1][1:]  # the first round warms up
-            speed, python, redis = (
+            speed, python, redis, both = (
                 [new[figure] / old[figure] for new, old in zip(ours, theirs, strict=True)]
-                for figure in ("per_second", "python_us", "redis_us")
+                for figure in ("per_second", "python_us", "redis_us", "cpu_us")
             )
             outbox = " / ".join(f"{median(run['outbox'] for run in side):,.0f}" for side in (ours, theirs))
             ratios = f"{median(speed):.2f} | {min(speed):.2f}-{max(speed):.2f} | {median(python):.2f}"
-            click.echo(f"| {name} | {ratios} | {median(redis):.2f} | {outbox} | {_count_idle(pair, idle_s)} |")
+            ratios += f" | {median(redis):.2f} | {median(both):.3f} ({min(both):.2f}-{max(both):.2f})"
+            click.echo(f"| {name} | {ratios} | {outbox} | {_count_idle(pair, idle_s)} |")
 
 
 @contextmanager
@@ -93,13 +96,13 @@ def _drain(children: Children, case: Case, jobs: int) -> Figures:
         for start in range(0, jobs, MAX_BULK):
             keys = [str(n % case.keys) if case.keys else None for n in range(start, min(jobs, start + MAX_BULK))]
             client.enqueue_many(new_job(case.task, PAYLOAD, queue=QUEUE, key=key) for key in keys)
-        goal, meter = bench.count("completed") + jobs, Meter(bench, children.pids)
+        goal, meter = bench.count(case.end) + jobs, Meter(bench, children.pids)
         client.resume(QUEUE)
-        children.wait_for(goal)
+        children.wait_for(goal, case.end)
         figures = meter.stop(jobs) | {"outbox": raw.hlen(queue_key(QUEUE, "outbox"))}
     while raw.exists(queue_key(QUEUE, "outbox")):
         time.sleep(0.05)
-    return figures
+    return figures | {"cpu_us": figures["python_us"] + figures["redis_us"]}
 
 
 def _count_idle(pair: list[Children], seconds: int) -> str:

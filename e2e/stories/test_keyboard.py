@@ -17,7 +17,7 @@ _FOCUSED = """() => {
   const el = document.activeElement, box = el.getBoundingClientRect();
   const name = (el.getAttribute("aria-label") || el.textContent || "").replace(/\\s+/g, " ").trim();
   const isVisible = box.width > 0 && box.bottom > 0 && box.top < innerHeight
-    && [null, "::after"].some((part) => getComputedStyle(el, part).outlineStyle !== "none");
+    && getComputedStyle(el.matches(".row") ? el.closest("tr") : el).outlineStyle !== "none";
   return el === document.body ? null : {name, isVisible};
 }"""
 

@@ -46,9 +46,18 @@
     }
     dialog.replaceChildren();
   });
+
+  // The dialog is also the target of its padding, its scrollbar, and a drag across its edge.
+  function isOnBackdrop({ target, clientX: x, clientY: y }) {
+    if (!target.matches("dialog:modal")) return false;
+    const { left, right, top, bottom } = target.getBoundingClientRect();
+    return x < left || x > right || y < top || y > bottom;
+  }
+  let hasPressedBackdrop = false;
+  document.addEventListener("mousedown", (event) => (hasPressedBackdrop = isOnBackdrop(event)));
   document.addEventListener("click", (event) => {
     const open = event.target.closest("dialog:modal");
-    if (open && (event.target === open || event.target.closest("[data-close]"))) {
+    if (open && ((hasPressedBackdrop && isOnBackdrop(event)) || event.target.closest("[data-close]"))) {
       event.preventDefault();
       open.close();
     }

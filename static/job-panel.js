@@ -13,9 +13,12 @@
 
   async function show(link) {
     request?.abort();
-    request = new AbortController();
+    const { signal } = (request = new AbortController());
+    const unmark = () => link.removeAttribute("data-busy");
+    link.toggleAttribute("data-busy", true);
+    signal.addEventListener("abort", unmark);
     try {
-      const response = await fetch(`${link.href}/panel`, { signal: request.signal, redirect: "error" });
+      const response = await fetch(`${link.href}/panel`, { signal, redirect: "error" });
       if (!response.ok) throw new Error(response.statusText);
       const text = await response.text();
       panel().replaceChildren();
@@ -25,6 +28,7 @@
       // The job's page explains a missing job or an ended session.
       if (error.name !== "AbortError") location.assign(link.href);
     }
+    if (!signal.aborted) unmark();
   }
 
   function close() {

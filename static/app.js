@@ -1,4 +1,4 @@
-// Focus, menus, copy buttons, presets, self-submitting fields and the theme switch.
+// Focus, menus, copy buttons, time fields, self-submitting fields and the theme switch.
 "use strict";
 (() => {
   const byId = (id) => document.getElementById(id);
@@ -28,7 +28,8 @@
   document.addEventListener("click", (event) => {
     const copy = event.target.closest("[data-copy]");
     if (copy) {
-      navigator.clipboard.writeText(copy.dataset.copy).then(
+      // Browsers offer the clipboard only over HTTPS and on localhost.
+      (navigator.clipboard?.writeText(copy.dataset.copy) ?? Promise.reject()).then(
         () => toast("good", "Copied."),
         () => toast("bad", "The browser did not allow copying."),
       );
@@ -52,6 +53,14 @@
       menu.querySelector("summary").focus();
     });
   });
+
+  // CSS cannot tell whether a date or time field is empty.
+  function markEmptyTimes() {
+    for (const field of document.querySelectorAll("input[type=datetime-local], input[type=time]")) {
+      field.toggleAttribute("data-empty", !field.value && !field.validity.badInput);
+    }
+  }
+  for (const type of ["pageshow", "htmx:after:swap", "input", "focusout", "click"]) addEventListener(type, markEmptyTimes);
 
   document.addEventListener("change", ({ target }) => target.matches("[data-submit]") && target.form.requestSubmit());
 

@@ -99,7 +99,8 @@
     const age = Date.now() - updatedAt;
     const isLost = !isPaused && !document.hidden && (trouble !== "" || age > STALE_MS);
     button.dataset.state = isLost ? "lost" : isPaused ? "paused" : "live";
-    button.lastElementChild.textContent = isLost ? "Offline" : isPaused ? "Paused" : "Live";
+    // WebKit drops a click if the text node under the pressed mouse button is replaced.
+    button.lastElementChild.firstChild.data = isLost ? "Offline" : isPaused ? "Paused" : "Live";
     button.title = `Updated ${Math.round(age / 1000)} s ago. Press to ${isPaused ? "resume" : "pause"}.`;
     button.setAttribute("aria-pressed", String(!isPaused));
     const text = `Live updates stopped${trouble && `: ${trouble.replace(/\.$/, "")}`}. Numbers on this page may be old. Reconnecting…`;

@@ -27,6 +27,7 @@ OLDER_REDIS_PY := redis-py5 redis-py6 redis-py7 redis-py8.1
 # What the tests with the mark `system` need, by the names in .ci/ensure.
 PROGRAMS := compose control-plane crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis sentry2 shell-tools traefik
 PROGRAMS += $(OLDER_REDIS_PY) django-celery-beat2.3
+PROGRAMS += firefox geckodriver webkit
 export UV_NO_PROGRESS := 1
 # Modules are compiled at their first import. If Python may not keep them, each start takes three times as long.
 export PYTHONDONTWRITEBYTECODE :=

@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import Browser, Page, StorageState, expect, sync_playwright
 
 from e2e.console import Console
+from e2e.pages import add_data
 from e2e.product import ADMIN, Product, running
 from e2e.watching import Watch
 from tests.support import unavailable
@@ -21,6 +22,7 @@ FLAGS = [
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
     # Chromium renders its address bar as a web page for each window. This flag replaces Playwright's own list, so the
     # second line repeats the part of that list which the stories need.
     "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,PreloadTopChromeWebUI,InitialWebUI,"
@@ -53,6 +55,12 @@ def queue() -> str:
 def served_queue() -> str:
     """A queue that no other story uses, served by the worker of the installation."""
     return next(_served_names)
+
+
+@pytest.fixture(scope="session")
+def pages(product: Product) -> list[str]:
+    """The paths of all pages, which have data to show."""
+    return add_data(product, next(_served_names))
 
 
 @pytest.fixture(scope="session")

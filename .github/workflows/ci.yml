@@ -31,7 +31,7 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: ${{ matrix.python }}
-      - run: sudo .ci/ensure faketime nginx pgbouncer postgres prometheus redis
+      - run: sudo .ci/ensure faketime firefox nginx pgbouncer postgres prometheus redis webkit
       - run: make ${{ matrix.target }}
 
   # The other parts of `make matrix`.
@@ -51,7 +51,7 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
-      - run: sudo .ci/ensure faketime nginx pgbouncer postgres prometheus redis
+      - run: sudo .ci/ensure faketime firefox nginx pgbouncer postgres prometheus redis webkit
       - run: make ${{ matrix.target }}
 
   containers:

@@ -74,7 +74,7 @@ local function move_meta(key)
     local unit = tonumber(rate) * grid / 1000
     redis.call('HSET', key, 'tokens', string.format('%.6f', math.floor(tonumber(tokens) / unit + 0.000001) * unit))
   end
-  move_fields(key, { 'swept_at', 'full_sweep_at', 'recover_from', 'tokens_at' })
+  move_fields(key, { 'swept_at', 'full_sweep_at', 'new_sweep_at', 'recover_from', 'tokens_at' })
   if shift ~= 0 and redis.call('HEXISTS', key, 'rolled') == 1 then
     redis.call('HINCRBY', key, 'rolled', text(shift / grid))
   end
@@ -114,7 +114,7 @@ for _, key in ipairs(redis.call('KEYS', 'lf:{*}:*')) do
       move_scores(key)
     elseif string.find(name, '^job:[^:]*$') then
       move_fields(key, { 'created_at', 'ready_at', 'started_at', 'finished_at', 'scheduled_at', 'deleted_at', 'due',
-        'progress_at' })
+        'restored_at', 'progress_at' })
     elseif string.find(name, ':history$') then
       move_entries(key, 's', 'e')
     elseif string.find(name, ':log$') then

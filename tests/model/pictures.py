@@ -20,6 +20,7 @@ COARSE = (300, 3600, 86400)
 
 _TIMES = frozenset(
     {"created_at", "ready_at", "scheduled_at", "started_at", "finished_at", "deleted_at", "due", "progress_at"}
+    | {"restored_at"}
 )
 _WHOLE = frozenset(
     {"priority", "seq", "attempts", "attempts_base", "failures", "recoveries", "replays", "releases", "rev"}
@@ -43,6 +44,7 @@ class JobPicture:
     started_at: int | None = None
     finished_at: int | None = None
     deleted_at: int | None = None
+    restored_at: int | None = None
     deleted_by: str | None = None
     was: str | None = None
     due: int | None = None
@@ -229,7 +231,7 @@ class _Reader:
                 picture.wake = len(value)
 
     def _meta_word(self, name: str, word: str) -> str:
-        if name in ("swept_at", "full_sweep_at", "recover_from", "tokens_at"):
+        if name in ("swept_at", "full_sweep_at", "new_sweep_at", "recover_from", "tokens_at"):
             return str(self._time(word))
         if name == "pause_note":  # its start changes no transition
             return word.partition("\n")[2]

@@ -302,7 +302,7 @@ class QueueModel(AttemptModel):
         del self.places[job_id]
         if (place := job.finished_at if job.due is None else job.due) is not None:
             self.places[job_id] = place
-        job.state, job.last_op = job.was, operation
+        job.state, job.last_op, job.restored_at = job.was, operation, self.now
         job.was = job.due = job.deleted_at = job.deleted_by = None
         job.rev += 1
         self._count("restored")
@@ -313,6 +313,7 @@ class QueueModel(AttemptModel):
         """Removes the ready jobs that were there when an operator looked."""
         doomed = [job_id for job_id in self.ready() if self.jobs[job_id].seq <= sequence]
         doomed = [job_id for job_id in doomed if (self.jobs[job_id].ready_at or 0) <= as_of]
+        doomed = [job_id for job_id in doomed if (self.jobs[job_id].restored_at or 0) <= as_of]
         for job_id in doomed:
             self._discard(job_id)
             if self.is_memory_high:

@@ -216,7 +216,7 @@ class RowCase:
                 shown = line.run(script_call("purge", line.name, 1, line.now_ms(), "-inf", 0, "", "", 0))
                 return str(shown[0])
             case Event.PURGE_DEAD:
-                return str(line.run(script_call("purge_dead", line.name, line.now_ms() + 1, 200, "", "", 0))[0])
+                return str(line.run(script_call("purge_dead", line.name, line.now_ms() + 1, 200, "", "", 0, 0))[0])
         return self._fire_operation(event)
 
     def _fire_settlement(self, outcome: Outcome) -> str:

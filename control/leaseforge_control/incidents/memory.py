@@ -28,7 +28,7 @@ def check_dropped(signals: Signals) -> Iterator[Incident]:
         losses = ["earlier attempts, log lines or tracebacks"] if dropped.details else []
         if dropped.completed:
             losses.append("1 completed job" if dropped.completed == 1 else f"{dropped.completed:,} completed jobs")
-        cause = f"In the last hour, it dropped {', and '.join(losses)}. Raise maxmemory, or delete dead jobs."
+        cause = f"In the last hour, it dropped {', and '.join(losses)}. Raise maxmemory, or delete unneeded jobs."
         yield Incident("memory_short", f"Redis is short of memory for {queue}", cause, SEE_SYSTEM, queue=queue)
 
 

@@ -136,7 +136,7 @@ async def test_retry_warns_of_families_and_a_term_leaves_children_out(operator, 
     recount = await operator.submit(f"{path}/run", error=errors, without_children="1")
     without_children = words(recount.text)
 
-    assert "1 job is a child of a workflow. Their parents may have gone on without them." in everything
+    assert "1 job is a child of a workflow. Parents may have gone on without their children." in everything
     assert "add -family:child to the query" in everything
     assert "1 job has child jobs. Children that did not complete run again" in without_children
     assert ("is a child" in without_children, "Only this job" in without_children) == (False, False)

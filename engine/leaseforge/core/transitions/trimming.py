@@ -90,7 +90,7 @@ def log_dropped(queue: str, dropped: Dropped) -> None:
             queue=queue,
             details_dropped=dropped.details,
             completed_removed=dropped.completed,
-            fix="raise maxmemory of Redis, or delete dead jobs",
+            fix="raise maxmemory of Redis, or delete unneeded jobs",
         )
 
 

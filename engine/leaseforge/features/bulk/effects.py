@@ -58,7 +58,8 @@ def _describe_children(counts: BulkCounts) -> Iterator[Effect]:
     if counts.children:
         yield (
             f"{plural(counts.children, 'job is a child', 'jobs are children')} of a workflow.",
-            f"Their parents may have gone on without them. To leave them out, add -family:{ANY_CHILD} to the query.",
+            "Parents may have gone on without their children. If a parent is dead, retry the parent instead. "
+            f"To leave children out, add -family:{ANY_CHILD} to the query.",
         )
 
 

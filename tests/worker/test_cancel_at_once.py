@@ -174,10 +174,9 @@ def test_bulk_operation_sends_one_message_for_each_call(live_queue):
         pubsub.get_message(timeout=20)
         Runner(live_queue).do("cancel")
         live_queue.raw.publish(CHANNEL, "end")
-        parents, others, last = (pubsub.get_message(timeout=20)["data"].decode().split() for _ in range(3))
+        (queue, *ids), last = (pubsub.get_message(timeout=20)["data"].decode().split() for _ in range(2))
 
-    # The operation cancels the waiting parents in a call before all other jobs.
-    assert (parents, others[0], set(others[1:]), last) == (["line", "outbox"], "line", set(running), ["end"])
+    assert (queue, set(ids), last) == ("line", {"outbox", *running}, ["end"])
 
 
 async def test_message_that_overtakes_the_reply_of_the_claim_still_counts():

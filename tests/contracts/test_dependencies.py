@@ -41,7 +41,7 @@ ALLOWED = {
     "engine/leaseforge/celery/app.py: _find_task",
     "engine/leaseforge/celery/result.py: _make_deferred_call",
     "engine/leaseforge/celery/result.py: _read",
-    "engine/leaseforge/celery/result.py: _ref",
+    "engine/leaseforge/celery/import_calls.py: _ref",
     "engine/leaseforge/celery/settings.py: _find",
     "engine/leaseforge/tasks/definition.py: _has_constant_key",
     "worker/leaseforge_worker/program.py: _run",

@@ -88,9 +88,10 @@ class RedisUrl:
 
     def has_database_of(self, url: str) -> bool:
         """Returns whether `url` names the same database. Credentials and options may differ."""
-        return self._locate() == parse_redis_url(url)._locate()
+        return self.locate() == parse_redis_url(url).locate()
 
-    def _locate(self) -> tuple[object, ...]:
+    def locate(self) -> tuple[object, ...]:
+        """Returns the parts that tell one database from another."""
         hosts = {("localhost" if host in ("127.0.0.1", "::1") else host.lower(), port) for host, port in self.hosts}
         return self.kind, hosts, self.path, self.service, self.db
 

@@ -9,7 +9,7 @@ from tests.deploy.proxies import SAMPLES, Proxy, Way, certificate, replaced
 from tests.support import Process, eventually_sync, free_port
 from tests.support.programs import find_program
 
-_LOCATIONS = "    # What orchestrators and Prometheus ask the servers themselves. "
+_LOCATIONS = "    location ~ ^/(livez"
 _AROUND = """
 {user}
 daemon off;

@@ -85,7 +85,7 @@ def differences(old: Any, new: Any, shift: timedelta, path: str) -> Iterator[str
     elif isinstance(old, list) and isinstance(new, list) and new and old and isinstance(old[0], dict):
         for item in old:
             yield from min((list(differences(item, other, shift, f"{path}[]")) for other in new), key=len)
-    elif path.endswith(".debt.seconds") and isinstance(new, float) and 0 < new <= old - AGE_S + 1:
+    elif path.endswith(".debt.seconds") and isinstance(new, float) and AGE_S - 1 <= old - new < 2 * AGE_S:
         return  # a debt shrinks while the dump ages
     elif old != new and not is_moved_time(old, new, shift):
         yield f"{path}: {old!r} became {new!r}"

@@ -30,7 +30,7 @@ class QueueChooser:
         self._position: Mapping[str, float] = self._ranks if self._is_strict else self._served
         """A queue with a lower value comes first."""
         self._level = 0.0
-        """What `_served` was for the last queue that claimed. An empty queue saves up no share below it."""
+        """The highest `_served` at which a queue has claimed. A queue that was empty starts from here."""
 
     def add(self, queue: str) -> None:
         """Serves one more queue."""

@@ -22,6 +22,7 @@ PREFETCH_S = 0.05
 STALLED_S = 0.5
 """A job claimed ahead that waited this long for a slot is given back, so that another worker can run it."""
 _CALL_S = 0.001
+"""The usual time of a call to Redis."""
 _WEIGHT = 1 / 16
 _MARGIN = 2.0
 

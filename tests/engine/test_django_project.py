@@ -81,13 +81,15 @@ def test_worker_runs_all_tasks_and_queues_and_reports_each_failure_once(manage, 
     with (tmp_path / "src/site_settings.py").open("a") as settings:
         settings.write(SENTRY_SETUP)
     failing = [client.enqueue(f"shop.tasks.{name}") for name in ("fail", "fail_here")]
-    others = [client.enqueue("shop.tasks.postpone"), client.enqueue("shop.tasks.django_def", queue="declared")]
+    others = [client.enqueue("shop.tasks.django_def", queue="declared")]
     others += [client.enqueue(name, queue="own") for name in ("own_isolated", "beside_the_views")]
 
     # With --max-jobs the worker is a new process that does not run manage.py.
     options = ["--concurrency", "1", "--max-jobs", "100", "--settings", "site_settings"]
     worker = manage("leaseforge", "worker", *options, LOGGING=ROOT_HANDLER)
     ended = [client.wait(job, timeout=60) for job in (*failing, *others)]
+    # Claimed ahead behind a slow job, it would be given back and start with its second attempt.
+    ended.append(client.wait(client.enqueue("shop.tasks.postpone"), timeout=60))
     eventually_sync(lambda: len(sentry_events(tmp_path)) >= len(failing))
     worker.end()
 

@@ -321,7 +321,10 @@ async def test_replaced_process_reports_within_its_drain_time_or_logs_the_loss(
     worker = processes([*LEASEFORGE, "worker", "shop", "--max-jobs", "1", "--drain", drain_s], cwd=tmp_path, env=env)
     await eventually(lambda: "worker_stopped" in worker.output(), within_s=60)
 
-    assert (len(sentry_events(tmp_path)), worker.output().count("reports_dropped")) == (is_sent, not is_sent)
+    # After the drain time, Sentry has only CLOSE_S to flush. So a second line may say that it was late.
+    dropped = [json.loads(line) for line in worker.output().splitlines() if "reports_dropped" in line]
+    assert len(sentry_events(tmp_path)) == is_sent
+    assert [line.get("reports") for line in dropped] in ([[]] if is_sent else [[1], [1, None]])
 
 
 async def test_reports_beyond_the_limit_are_counted_in_the_log(monkeypatch):

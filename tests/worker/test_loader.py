@@ -277,3 +277,12 @@ def test_imported_task_whose_jobs_another_one_would_run_warns(write, tmp_path, c
 
     advice = "runs the jobs of author_billing.remind with author_mail.remind"
     assert sum(advice in message for message in caplog.messages) == warnings
+
+
+@pytest.mark.parametrize("name", [one.name for one in DEMO])
+def test_task_with_the_name_of_a_demo_task_does_not_warn(write, tmp_path, caplog, name):
+    write("author_demo.py", f"from leaseforge import task\n@task\ndef {name}(): ...\n")
+
+    load_tasks(["author_demo"], folder=tmp_path)
+
+    assert caplog.messages == []

@@ -60,19 +60,16 @@ async def test_claim_looks_at_the_queues_that_could_come_first(busy, queues, loo
 
 
 @pytest.mark.parametrize(
-    ("url", "age_s", "is_due"),
-    [
-        ("redis://127.0.0.1", 0.019, False),
-        ("redis://127.0.0.1", 0.021, True),
-        ("cluster://127.0.0.1", 0.099, False),
-        ("cluster://127.0.0.1", 0.101, True),
-    ],
+    ("url", "has_batches_ahead", "fresh_s"),
+    [("redis://127.0.0.1", False, 0.005), ("redis://127.0.0.1", True, 0.02), ("cluster://127.0.0.1", False, 0.1)],
 )
-async def test_queues_that_were_just_seen_need_no_look(busy, url, age_s, is_due):
+@pytest.mark.parametrize("is_due", [False, True])
+async def test_queues_that_were_just_seen_need_no_look(busy, monkeypatch, url, has_batches_ahead, fresh_s, is_due):
     rivals = [f"a{number}" for number in range(50)]
     worker = busy(",".join([*rivals, "b"]), url)
+    monkeypatch.setattr(worker.slots, "claims_batches_ahead", lambda _queue: has_batches_ahead)
     worker.lookout.note_seen(*rivals)
-    worker.clock.now += age_s
+    worker.clock.now += fresh_s + (0.001 if is_due else -0.001)
 
     assert worker.lookout.start("b") is is_due
 

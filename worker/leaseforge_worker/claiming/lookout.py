@@ -10,12 +10,16 @@ from leaseforge.store.async_store import Store
 from leaseforge_worker.monitoring.clock import Clock
 from leaseforge_worker.running.slots import Slots
 
-FRESH_S = 0.02
+FRESH_S = 0.005
 """A queue that was seen without work counts as empty for this long."""
+FRESH_BEHIND_BATCHES_S = 0.02
+"""The same while whole batches are claimed ahead. A new job waits for those, so more looks would gain little."""
 FRESH_PER_RIVAL_S = 0.002
 """In a cluster a look takes one command for each queue, so with many queues it must be rarer."""
 PATIENCE_S = 0.1
 """Claims wait this long for a look. So a cluster node that hangs does not stop the queues of other nodes."""
+_ROUND_TRIP_S = 0.02
+"""A younger wait proves nothing: its answer may be on the way."""
 _LONGEST_PAUSE_S = 2.0
 
 
@@ -44,9 +48,10 @@ class Lookout:
         if not (rivals := self._slots.passed_over_by(queue)):
             return False
         now = self._clock()
-        fresh_s = max(FRESH_S, FRESH_PER_RIVAL_S * len(rivals)) if self._store.address.kind == "cluster" else FRESH_S
-        # A wait that has just begun proves nothing: its answer may be on the way.
-        unwatched = [name for name in rivals if self._watched_since.get(name, now) > now - FRESH_S]
+        fresh_s = FRESH_BEHIND_BATCHES_S if self._slots.claims_batches_ahead(queue) else FRESH_S
+        if self._store.address.kind == "cluster":
+            fresh_s = max(fresh_s, FRESH_PER_RIVAL_S * len(rivals))
+        unwatched = [name for name in rivals if self._watched_since.get(name, now) > now - _ROUND_TRIP_S]
         if all(self._seen_at.get(name, 0.0) >= now - fresh_s for name in unwatched):
             return False
         if not self._asked:

@@ -138,8 +138,11 @@ async def test_jobs_claimed_ahead_leave_room_under_the_running_limit(
     assert sum(iter(lambda: harness.slots.reserve("default"), 0)) == 2 + ahead
 
 
-@pytest.mark.parametrize(("handler_s", "first", "later"), [(0.0001, 400, 400), (0.0099, 80, 8)])
-def test_later_queue_in_strict_order_claims_few_slow_jobs_ahead(handler_s: float, first: int, later: int) -> None:
+@pytest.mark.parametrize(
+    ("handler_s", "claim_s", "first", "later"),
+    [(0.0001, 0, 400, 400), (0.0099, 0, 80, 8), (0.0099, 0.004, 80, 32), (0.0099, 1, 80, 80)],
+)
+def test_later_queue_in_strict_order_claims_few_slow_jobs_ahead(handler_s, claim_s, first, later) -> None:
     rooms = []
     for queue in "ab":
         clock = Clock()
@@ -149,6 +152,7 @@ def test_later_queue_in_strict_order_claims_few_slow_jobs_ahead(handler_s: float
         job.started_at, job.ended_at = clock(), clock() + handler_s
         for _ in range(300):
             slots.free(job)
+            slots.observe_claim(claim_s)
         rooms.append(sum(iter(partial(slots.reserve, queue), 0)) - 16)
 
     assert rooms == [first, later]

@@ -22,7 +22,7 @@ PREFETCH_S = 0.05
 STALLED_S = 0.5
 """A job claimed ahead that waited this long for a slot is given back, so that another worker can run it."""
 _CALL_S = 0.001
-"""The usual time of a call to Redis."""
+"""A claim counts as taking at least this long."""
 _WEIGHT = 1 / 16
 _MARGIN = 2.0
 
@@ -59,9 +59,9 @@ class PrefetchEstimate:
         """Number of jobs that may be claimed beyond the free slots. 0 until the first handler has ended."""
         return int(slots * PREFETCH_S / self._handler_s()) if self._has_samples else 0
 
-    def short_depth(self, slots: int) -> int:
+    def short_depth(self, slots: int, call_s: float) -> int:
         """Like `depth`, but less for handlers that are slower than a call to Redis. They gain little from more."""
-        return int(self.depth(slots) * min(1.0, _CALL_S / self._handler_s()))
+        return int(self.depth(slots) * min(1.0, call_s / self._handler_s()))
 
     def _handler_s(self) -> float:
         return self._mean + _MARGIN * self._spread + 1e-6
@@ -107,6 +107,8 @@ class Slots:
         later_queues = selection.names[1:] if selection.is_strict else ()
         self._later_prefetch = {queue: PrefetchEstimate() for queue in later_queues}
         """In strict order, the jobs that a later queue claims ahead delay those of an earlier one."""
+        self._call_s = _CALL_S
+        """The mean time of recent claims."""
         self._with_key_limits: set[str] = set()
         """Queues whose last claim had a job with a key limit. Claimed ahead, such jobs would block their keys."""
         self._most_ahead: dict[str, int] = {}
@@ -196,6 +198,10 @@ class Slots:
         else:
             # Jobs claimed ahead count as running. They must leave room for the free slots of other workers.
             self._most_ahead[queue] = max(0, (spare + self.buffered) // 2 - self.count)
+
+    def observe_claim(self, seconds: float) -> None:
+        """Adds the time that one claim took. The slower Redis answers, the more a later queue claims ahead."""
+        self._call_s += (max(seconds, _CALL_S) - self._call_s) * _WEIGHT
 
     def plan_next_claim(self) -> None:
         """Wakes the queue that claims next, and watches the jobs that found no free slot."""
@@ -299,7 +305,7 @@ class Slots:
             return 0
         depth = min(self._prefetch.depth(self.count), 2 * self.batch_size)
         if queue in self._later_prefetch:
-            depth = min(depth, self._later_prefetch[queue].short_depth(self.count))
+            depth = min(depth, self._later_prefetch[queue].short_depth(self.count, self._call_s))
         return min(depth, self._most_ahead.get(queue, depth))
 
     def _room(self, queue: str) -> int:

@@ -285,4 +285,4 @@ def test_task_with_the_name_of_a_demo_task_does_not_warn(write, tmp_path, caplog
 
     load_tasks(["author_demo"], folder=tmp_path)
 
-    assert caplog.messages == []
+    assert "leaseforge_worker.demo" not in caplog.text

@@ -39,11 +39,14 @@ SYSTEM_FIXTURES = {"postgres", "prometheus", "promtool", "certified", "faketime"
 """A test gets the mark `system` if it uses one of these fixtures, directly or through another fixture."""
 SLOW_FOLDERS = ("tests/bench/", "tests/cluster/", "tests/faults/", "tests/interleavings/", "tests/soak/")
 """All tests in these folders get the mark `slow`."""
+LONG_FILES = ("tests/deploy/test_redis_life.py", "tests/worker/effects/test_effects.py")
+"""These files start first. In their usual place, each would run alone for minutes at the end of its group."""
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Puts each test into the groups that its fixtures and its folder imply."""
+    """Puts each test into the groups that its fixtures and its folder imply, and the long files first."""
+    items.sort(key=lambda item: not item.nodeid.startswith(LONG_FILES))
     for item in items:
         if not SYSTEM_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
             item.add_marker("system")

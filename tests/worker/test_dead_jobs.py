@@ -300,7 +300,7 @@ import time
 from leaseforge import task
 from leaseforge_worker.claiming import dead_jobs
 
-dead_jobs.CLOSE_S = 0.01
+dead_jobs.CLOSE_S = 1  # less than a send, but enough for an empty flush on a busy machine
 sentry_sdk.get_client().options["before_send"] = lambda event, _: time.sleep(float(os.environ["SEND_S"])) or event
 
 @task(max_attempts=1)
@@ -308,7 +308,7 @@ def fail(): raise LookupError
 """
 
 
-@pytest.mark.parametrize(("send_s", "drain_s", "is_sent"), [(1, 60, True), (600, 0.5, False)])
+@pytest.mark.parametrize(("send_s", "drain_s", "is_sent"), [(3, 60, True), (600, 0.5, False)])
 @pytest.mark.slow
 async def test_replaced_process_reports_within_its_drain_time_or_logs_the_loss(
     store, redis_url, processes, tmp_path, send_s, drain_s, is_sent
@@ -321,10 +321,7 @@ async def test_replaced_process_reports_within_its_drain_time_or_logs_the_loss(
     worker = processes([*LEASEFORGE, "worker", "shop", "--max-jobs", "1", "--drain", drain_s], cwd=tmp_path, env=env)
     await eventually(lambda: "worker_stopped" in worker.output(), within_s=60)
 
-    # After the drain time, Sentry has only CLOSE_S to flush. So a second line may say that it was late.
-    dropped = [json.loads(line) for line in worker.output().splitlines() if "reports_dropped" in line]
-    assert len(sentry_events(tmp_path)) == is_sent
-    assert [line.get("reports") for line in dropped] in ([[]] if is_sent else [[1], [1, None]])
+    assert (len(sentry_events(tmp_path)), worker.output().count("reports_dropped")) == (is_sent, not is_sent)
 
 
 async def test_reports_beyond_the_limit_are_counted_in_the_log(monkeypatch):

@@ -58,6 +58,8 @@ class Peak:
                     raise Continue
                 case "gate":
                     await self.gate.wait()
+                case "log":
+                    ctx.log("done")
                 case "follow up":
                     return ctx.enqueue(self.job(**options)).id
                 case "fan out":

@@ -8,7 +8,7 @@ from leaseforge import AsyncClient, Schedule
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge_worker.loops.sweeper import QueueSweeper
 from tests.support.live_queue import LiveQueue
-from tests.support.proxy import calls_of, proxied
+from tests.support.proxy import calls_of, never, proxied
 from tests.support.waiting import eventually
 from tests.worker.peak import FAN_OUT, MOST_OVERTAKERS, SLOTS, Peak
 
@@ -237,6 +237,19 @@ async def test_urgent_job_starts_although_the_reply_to_its_look_is_lost(peak, mo
             await peak.reach(await peak.enqueue(queue="urgent"), "completed")
 
     assert proxy.lost > 0
+
+
+@pytest.mark.one_server
+async def test_ended_job_whose_log_cannot_be_sent_leaves_its_slot_to_a_later_queue(peak):
+    await peak.enqueue("log", queue="urgent")
+    await peak.fill(queue="mail")
+    with proxied(peak.url) as (proxy, url):
+        proxy.loses = calls_of("log")
+        async with peak.worker("urgent,mail", slots=1, url=url):
+            await eventually(lambda: len(peak.starts) > 1)
+            proxy.loses = never
+
+    assert [start.queue for start in peak.starts[:2]] == ["urgent", "mail"]
 
 
 @pytest.mark.slow

@@ -93,6 +93,7 @@ class JobRunner:
             stop_cancelled=self.stop_cancelled,
             stop_fenced=self.stop_fenced,
             monitor=monitor,
+            wake=self.wake,
         )
         self.claim_loops: dict[str, ClaimLoop] = {}
         self.lookout = Lookout(store=store, slots=self.slots, wake=self.wake, clock=monitor.clock)
@@ -132,7 +133,7 @@ class JobRunner:
         return claim_loop
 
     def wake(self, queue: str) -> None:
-        """The queue's wake token was taken."""
+        """Makes the queue's claim loop send a call, for example because its wake token was taken."""
         self.claim_loops[queue].wake()
 
     def set_predecessor(self, predecessor: Predecessor | None) -> None:

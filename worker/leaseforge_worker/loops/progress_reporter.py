@@ -30,6 +30,7 @@ class ProgressReporter:
 
     When an attempt ends, its last progress is sent before its settlement, because Redis refuses it afterwards.
     If Redis replies that the job is cancelled or has another owner, `stop_cancelled` or `stop_fenced` is called.
+    `wake` is called with a queue whose ended attempts cannot be settled, because their progress was not sent.
     """
 
     def __init__(
@@ -41,12 +42,14 @@ class ProgressReporter:
         stop_cancelled: Callable[[ClaimedJob], None],
         stop_fenced: Callable[[ClaimedJob], None],
         monitor: Monitor,
+        wake: Callable[[str], None] = lambda _queue: None,
     ) -> None:
         self._store = store
         self._running = running
         self._settlements = settlements
         self._stop_cancelled = stop_cancelled
         self._stop_fenced = stop_fenced
+        self._wake = wake
         self._redis_status = monitor.redis_status
         self._metrics = monitor.metrics
         self._clock = monitor.clock
@@ -85,6 +88,8 @@ class ProgressReporter:
                 await self._send(queue, reporting[first : first + _BATCH_SIZE])
         except StoreError as error:
             self._redis_status.failed(f"progress:{queue}", error)
+            if any(job in self._ended for job in reporting):
+                self._wake(queue)  # later queues leave the slots of these jobs free until this queue sends a call
             return error
         return None
 

@@ -192,7 +192,7 @@ class JobQuery:
     @property
     def states(self) -> tuple[JobState, ...]:
         """The states that a matching job can have. Deleted jobs match only by state, tag, field or an id."""
-        names = {condition.name for condition in self.conditions if not condition.is_negated}
+        names = {each.name for each in self.conditions if not (each.is_negated or each.has_any_child)}
         states = {state for state in JobState if self.allows("state", state)}
         if not names & {"state", "was", "tag", "id", "family", "batch", "operation", WORD}:
             states -= {JobState.DELETED}

@@ -137,3 +137,15 @@ def test_between_includes_the_start_and_excludes_the_end() -> None:
     assert str(query) == "created:>=1970-01-01T00:00:00.001Z created:<2026-03-01T00:00:00Z"
     with pytest.raises(BadInput, match="created"):
         query.between("created", 2**60, None)
+
+
+@pytest.mark.parametrize(
+    ("text", "has_deleted"),
+    [
+        ("family:child", False),
+        ("family:child state:deleted", True),
+        ("family:00000000-0000-4000-8000-000000000000", True),
+    ],
+)
+def test_children_of_all_steps_include_deleted_jobs_only_on_request(text: str, has_deleted: bool) -> None:
+    assert ("deleted" in parse_query(text).states) is has_deleted

@@ -1,4 +1,4 @@
-"""Rolls up the statistics of all queues, and trims them. One server process at a time does it."""
+"""Rolls up the statistics of all queues, and trims their ended jobs. One server process at a time does it."""
 
 import asyncio
 import time

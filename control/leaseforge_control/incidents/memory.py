@@ -7,6 +7,7 @@ from leaseforge.core.queries.queues import QueueInfo, read_each
 from leaseforge.core.transitions.trimming import NOTHING_DROPPED, Dropped
 from leaseforge.features.statistics.history import BucketSize
 from leaseforge.model.decoding import int_or_zero
+from leaseforge.model.text import plural
 from leaseforge.store.call import Call, Plan, script_call
 from leaseforge_control.incidents.model import Incident, Signals
 from leaseforge_control.incidents.storage_rules import SEE_SYSTEM
@@ -27,7 +28,7 @@ def check_dropped(signals: Signals) -> Iterator[Incident]:
     for queue, dropped in signals.dropped.items():
         losses = ["earlier attempts, log lines or tracebacks"] if dropped.details else []
         if dropped.completed:
-            losses.append("1 completed job" if dropped.completed == 1 else f"{dropped.completed:,} completed jobs")
+            losses.append(plural(dropped.completed, "completed job"))
         cause = f"In the last hour, it dropped {', and '.join(losses)}. Raise maxmemory, or delete unneeded jobs."
         yield Incident("memory_short", f"Redis is short of memory for {queue}", cause, SEE_SYSTEM, queue=queue)
 

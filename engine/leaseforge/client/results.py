@@ -76,7 +76,7 @@ def blocking_wait(address: RedisUrl, timeout: Seconds | None) -> Iterator[Callab
 
     Yields the condition to wait for. The advice is logged at once, because a wait without a timeout may never end.
     """
-    advice = ""
+    advice, can_block = "", timeout is None or bool(timeout)
     if (ctx := current_context(required=False)) is not None and has_running_loop():
         fix = "Use `await job.aresult()` or `AsyncSteps.call`"
         advice = f"task '{ctx.job.type}' blocks its event loop while it waits. {fix}"
@@ -86,7 +86,7 @@ def blocking_wait(address: RedisUrl, timeout: Seconds | None) -> Iterator[Callab
         nonlocal advice
         if has_ended(job):
             return True
-        if ctx is not None and not advice and (timeout is None or timeout) and _is_served_here(job.queue, address):
+        if ctx is not None and not advice and can_block and _is_served_here(job.queue, address):
             advice = (
                 f"task '{ctx.job.type}' holds its slot while it waits for a job in a queue of the same worker. "
                 "If all slots wait, no job runs. Use `Steps().call`, which frees the slot"

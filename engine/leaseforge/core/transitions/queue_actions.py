@@ -180,9 +180,9 @@ def purge_dead_jobs(queue: str, *, before_ms: int, options: DeleteOptions = REST
     total = restorable = skip = 0
     while True:
         call = purge_dead_call(queue, before_ms=before_ms, skip=skip, options=options)
-        removed, entries, kept, restored = yield from call
-        skip += restored
-        restorable += kept
+        removed, entries, new_restorable, kept = yield from call
+        skip += kept
+        restorable += new_restorable
         total += removed
         if entries < limits.CHUNK:
             return Purged(total, restorable)

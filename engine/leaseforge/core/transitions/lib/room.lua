@@ -5,7 +5,7 @@
 -- uses journal, details, removal
 
 local SAMPLE = 100
--- Smaller, because a script must read a whole result to learn its size.
+-- Completed jobs have a smaller sample, because a script must read a whole result to learn its size.
 local COMPLETED_SAMPLE = 20
 -- About the memory of a record and its entries in sets.
 local RECORD_BYTES = 700

@@ -23,6 +23,7 @@ from leaseforge.model.limits import MAX_BULK
 from leaseforge.model.validation import new_job
 
 _EMPTY = [f"empty-{number}" for number in range(9)]
+_MANY = [QUEUE, *(f"empty-{number}" for number in range(499))]
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +43,7 @@ CASES = {
     "after nine empty queues": Case(",".join([*_EMPTY, QUEUE])),
     "with weights beside nine": Case(",".join(f"{queue}=1" for queue in [*_EMPTY, QUEUE])),
     "tasks of 10 ms after an empty queue": Case(f"{_EMPTY[0]},{QUEUE}", task="waits", share=0.05),
+    "tasks of 10 ms beside 499 empty queues": Case(",".join(f"{queue}=1" for queue in _MANY), task="waits", share=0.05),
     "max_running never reached": Case(limits={"max_running": 1000}),
     "20 keys with a limit of 1": Case(keys=20, limits={"key_limit": 1}, share=0.2),
     "a follow-up for another queue": Case(task="follows", share=0.4),

@@ -60,12 +60,19 @@ async def test_claim_looks_at_the_queues_that_could_come_first(busy, queues, loo
 
 
 @pytest.mark.parametrize(
-    ("url", "has_batches_ahead", "fresh_s"),
-    [("redis://127.0.0.1", False, 0.005), ("redis://127.0.0.1", True, 0.02), ("cluster://127.0.0.1", False, 0.1)],
+    ("url", "count", "has_batches_ahead", "fresh_s"),
+    [
+        ("redis://127.0.0.1", 50, False, 0.005),
+        ("redis://127.0.0.1", 50, True, 0.02),
+        ("redis://127.0.0.1", 500, False, 0.05),
+        ("cluster://127.0.0.1", 50, False, 0.1),
+    ],
 )
 @pytest.mark.parametrize("is_due", [False, True])
-async def test_queues_that_were_just_seen_need_no_look(busy, monkeypatch, url, has_batches_ahead, fresh_s, is_due):
-    rivals = [f"a{number}" for number in range(50)]
+async def test_queues_that_were_just_seen_need_no_look(
+    busy, monkeypatch, url, count, has_batches_ahead, fresh_s, is_due
+):
+    rivals = [f"a{number}" for number in range(count)]
     worker = busy(",".join([*rivals, "b"]), url)
     monkeypatch.setattr(worker.slots, "claims_batches_ahead", lambda _queue: has_batches_ahead)
     worker.lookout.note_seen(*rivals)

@@ -14,8 +14,10 @@ FRESH_S = 0.005
 """A queue that was seen without work counts as empty for this long."""
 FRESH_BEHIND_BATCHES_S = 0.02
 """The same while whole batches are claimed ahead. A new job waits for those, so more looks would gain little."""
-FRESH_PER_RIVAL_S = 0.002
-"""In a cluster a look takes one command for each queue, so with many queues it must be rarer."""
+FRESH_PER_RIVAL_S = 0.0001
+"""A look reads each queue, so with many queues it must be rarer."""
+FRESH_PER_CLUSTER_RIVAL_S = 0.002
+"""The same in a cluster, where a look sends one command for each queue."""
 PATIENCE_S = 0.1
 """Claims wait this long for a look. So a cluster node that hangs does not stop the queues of other nodes."""
 _ROUND_TRIP_S = 0.02
@@ -49,8 +51,8 @@ class Lookout:
             return False
         now = self._clock()
         fresh_s = FRESH_BEHIND_BATCHES_S if self._slots.claims_batches_ahead(queue) else FRESH_S
-        if self._store.address.kind == "cluster":
-            fresh_s = max(fresh_s, FRESH_PER_RIVAL_S * len(rivals))
+        per_rival_s = FRESH_PER_CLUSTER_RIVAL_S if self._store.address.kind == "cluster" else FRESH_PER_RIVAL_S
+        fresh_s = max(fresh_s, per_rival_s * len(rivals))
         unwatched = [name for name in rivals if self._watched_since.get(name, now) > now - _ROUND_TRIP_S]
         if all(self._seen_at.get(name, 0.0) >= now - fresh_s for name in unwatched):
             return False

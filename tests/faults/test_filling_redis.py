@@ -1,10 +1,6 @@
 """Failing jobs and completed jobs do not fill Redis. `-m soak -s` runs them at full size and prints figures."""
 
-import threading
 import time
-from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler
-from socketserver import ThreadingTCPServer
 
 import pytest
 
@@ -15,10 +11,12 @@ from leaseforge.model.validation import new_job
 from tests.cluster.redis_cluster import running_cluster
 from tests.engine.features.journal.conftest import dsn, empty_dsn  # noqa: F401
 from tests.faults.workers import log_lines
-from tests.support.leaseforge_processes import ROOT, start_api_server, start_worker
+from tests.support.leaseforge_processes import start_api_server, start_worker
+from tests.support.ports import free_port
+from tests.support.provider import serving
 from tests.support.raw_client import raw_client
-from tests.support.secure_redis import load_users, plain_url, secure_config, secure_url, take_refusals
-from tests.support.servers import chosen_binary, launch_server, server_binary
+from tests.support.secure_redis import secure_url, take_refusals
+from tests.support.servers import chosen_binary, running_shipped_redis
 from tests.support.waiting import eventually_sync
 
 TASKS = "tests.faults.outage_tasks"
@@ -26,47 +24,11 @@ MB = 2**20
 FULL_SIZE = [pytest.mark.soak, pytest.mark.timeout(3600)]
 
 
-class Provider(BaseHTTPRequestHandler):
-    def do_GET(self):
-        self.send_response(204)
-        self.end_headers()
-
-    def log_message(self, *_):
-        pass
-
-
-@contextmanager
-def serving(provider):
-    provider.server_activate()
-    threading.Thread(target=provider.serve_forever).start()
-    try:
-        yield
-    finally:
-        provider.shutdown()
-
-
-@pytest.fixture
-def provider():
-    """Has its port, but refuses connections until `serving`."""
-    with ThreadingTCPServer(("127.0.0.1", 0), Provider, bind_and_activate=False) as server:
-        server.request_queue_size = 128
-        server.server_bind()
-        yield server
-
-
 @pytest.fixture
 def shipped_redis(tmp_path):
-    """The URL of a Redis with the configuration and the users of Compose."""
-    lines = (ROOT / "deploy/compose/redis.conf").read_text().splitlines()
-    shipped = dict(line.split(maxsplit=1) for line in lines if not line.startswith(("#", "dir ")))
-    config = shipped | secure_config(tmp_path)
-    server = launch_server(tmp_path, server_binary("redis"), config)
-    try:
-        load_users(server.port, config)
-        yield plain_url(server.port, 0)
+    with running_shipped_redis(tmp_path) as url:
+        yield url
         assert take_refusals() == []
-    finally:
-        server.stop()
 
 
 def used_share(raw):
@@ -74,12 +36,12 @@ def used_share(raw):
     return memory["used_memory"] / memory["maxmemory"]
 
 
-def survive_outage(processes, provider, url, raw, *, jobs, megabytes, **server_settings):
+def survive_outage(processes, url, raw, *, jobs, megabytes, **server_settings):
     """Lets each job fail ten times beside a healthy queue, and retries all. `raw` is the failing queue's server."""
     raw.config_set("maxmemory", megabytes * MB)
     start_api_server(processes, url, **server_settings)
     workers = [start_worker(processes, url, TASKS, "--queues", "billing,mail") for _ in range(2)]
-    shares, port = [], provider.server_address[1]
+    shares, port = [], free_port()
     with Client(secure_url(url, "producer"), timeout=60) as producer, Client(url, timeout=60) as operator:
 
         def has_reached(state):
@@ -93,7 +55,7 @@ def survive_outage(processes, provider, url, raw, *, jobs, megabytes, **server_s
         newest = operator.job(next(operator.jobs("queue:billing state:dead")).id)
         assert (newest.failures, newest.error.kind) == (10, "ConnectionError")
         assert any(log_lines(worker, "memory_short") for worker in workers)
-        with serving(provider):
+        with serving(port):
             operator.run_bulk(operator.prepare_bulk("retry", "queue:billing state:dead"))
             eventually_sync(lambda: has_reached("completed"), within_s=120 + jobs / 10, every_s=0.1)
 
@@ -105,21 +67,21 @@ def survive_outage(processes, provider, url, raw, *, jobs, megabytes, **server_s
 
 @pytest.mark.system
 @pytest.mark.parametrize(("jobs", "megabytes"), [(300, 16), pytest.param(30_000, 1024, marks=FULL_SIZE)])
-def test_an_outage_of_a_provider_does_not_fill_redis(processes, provider, shipped_redis, jobs, megabytes):
+def test_an_outage_of_a_provider_does_not_fill_redis(processes, shipped_redis, jobs, megabytes):
     with raw_client(shipped_redis) as raw:
-        survive_outage(processes, provider, shipped_redis, raw, jobs=jobs, megabytes=megabytes)
+        survive_outage(processes, shipped_redis, raw, jobs=jobs, megabytes=megabytes)
 
 
-def test_an_outage_does_not_fill_a_node_of_a_cluster(processes, provider, tmp_path):
+def test_an_outage_does_not_fill_a_node_of_a_cluster(processes, tmp_path):
     with running_cluster(tmp_path, binary=chosen_binary()) as cluster:
-        survive_outage(processes, provider, cluster.url, cluster.owner("billing").client, jobs=300, megabytes=16)
+        survive_outage(processes, cluster.url, cluster.owner("billing").client, jobs=300, megabytes=16)
 
 
-async def test_an_outage_does_not_fill_redis_with_the_journal(processes, provider, shipped_redis, dsn):  # noqa: F811
+async def test_an_outage_does_not_fill_redis_with_the_journal(processes, shipped_redis, dsn):  # noqa: F811
     with raw_client(shipped_redis) as raw, Client(shipped_redis) as client:
         client.run(enable_journal(max_entries=100_000, when_full="refuse"))
 
-        survive_outage(processes, provider, shipped_redis, raw, jobs=300, megabytes=16, PG_DSN=dsn)
+        survive_outage(processes, shipped_redis, raw, jobs=300, megabytes=16, PG_DSN=dsn)
 
         eventually_sync(lambda: client.run(read_journal_lag()).waiting == 0)
 

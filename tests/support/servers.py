@@ -2,7 +2,8 @@
 
 import os
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Protocol
 
@@ -78,6 +79,20 @@ def start_server(data_dir: Path) -> OwnServer:
     if tls:
         load_users(server.port, tls)
     return server
+
+
+@contextmanager
+def running_shipped_redis(folder: Path) -> Iterator[str]:
+    """Starts a Redis with the configuration and the users of Compose. Yields its URL."""
+    lines = (Path(__file__).parents[2] / "deploy/compose/redis.conf").read_text().splitlines()
+    shipped = dict(line.split(maxsplit=1) for line in lines if not line.startswith(("#", "dir ")))
+    config = shipped | secure_config(folder)
+    server = launch_server(folder, server_binary("redis"), config)
+    try:
+        load_users(server.port, config)
+        yield plain_url(server.port, 0)
+    finally:
+        server.stop()
 
 
 def launch_server(folder: Path, binary: ServerBinary, config: Mapping[str, str] | None = None) -> EmbeddedServer:

@@ -1,4 +1,4 @@
-"""A child process frees the variables of an attempt before it reports the end."""
+"""A child process frees the variables of an attempt before it reports the end, and those of modules at its exit."""
 
 import pytest
 
@@ -86,3 +86,33 @@ def test_a_child_process_keeps_no_variables_of_attempts_that_raised(processes, r
         }
 
     assert found == {name: (state, [pid, 0]) for name, state in ends.items()}
+
+
+BUFFERED = """
+class Audit:
+    def __init__(self):
+        self.file, self.cycle = open("audit.txt", "a"), self
+
+audit = Audit()
+"""
+WRITING_TASKS = """
+import buffered
+from leaseforge import task
+
+@task(isolate=True)
+def write() -> None:
+    buffered.audit.file.write("paid")
+"""
+
+
+def test_a_child_process_flushes_the_files_of_its_modules_at_its_exit(processes, redis_url, tmp_path):
+    (tmp_path / "buffered.py").write_text(BUFFERED)
+    (tmp_path / "writing_tasks.py").write_text(WRITING_TASKS)
+    settings = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
+    worker = processes([*LEASEFORGE, "worker", "writing_tasks", "--concurrency", "1"], cwd=tmp_path, env=settings)
+    with Client(redis_url) as client:
+        client.result(client.enqueue("write"), timeout=60)
+
+    worker.end()
+
+    assert (tmp_path / "audit.txt").read_text() == "paid"

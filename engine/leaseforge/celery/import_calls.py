@@ -9,6 +9,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import cache
 from typing import Any
+from uuid import uuid4
 
 import leaseforge
 from leaseforge.celery.result import AsyncResult, deferred_calls
@@ -55,4 +56,7 @@ def _take_workers_call(digest: str) -> str | None:
 
 
 def _digest(name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> str:
-    return hashlib.sha256(ascii((name, args, kwargs)).encode()).hexdigest()
+    try:
+        return hashlib.sha256(ascii((name, args, kwargs)).encode()).hexdigest()
+    except Exception:  # an argument's `__repr__` must not fail the call, which then equals no other
+        return uuid4().hex

@@ -113,3 +113,18 @@ def test_call_is_stored_again_if_the_job_of_the_worker_is_gone(app, client, invo
 
     with Worker([app]), importing():
         assert invoice.delay(7).get(timeout=30) == "(7, None, ())"
+
+
+def test_call_works_if_an_argument_has_no_repr(app, client, become_child):
+    class Price(dict):
+        def __repr__(self):
+            return f"Price({self['amount']})"
+
+    echo = app.task(name="echo")(lambda price: price)
+    made = echo.delay(Price(currency="EUR"))
+    become_child()
+    with importing():
+        other = echo.delay(Price(currency="USD"))
+
+    with Worker([app]):
+        assert (made.get(timeout=30), other.get(timeout=30)) == ({"currency": "EUR"}, {"currency": "USD"})

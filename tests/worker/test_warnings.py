@@ -113,12 +113,13 @@ def waits_for_milliseconds():
         (waits_for_milliseconds, "retrying", "waits at most 30 days"),
     ],
 )
-def test_exception_without_its_effect_warns(caplog, body, state, advice):
-    result = run_task(task(body).job())
+def test_exception_without_its_effect_warns(body, state, advice):
+    with capture_logs() as logs:
+        result = run_task(task(body).job())
 
     [line] = result.log
     assert (result.state, advice in line) == (state, True)
-    assert caplog.messages == [line.replace("warning:", f"task '{body.__name__}':")]
+    assert [f"warning: {each}" for each in advice_in(logs)] == [line]
 
 
 def handles_retry():
@@ -241,9 +242,11 @@ async def inspects_what_a_helper_has_caught():
         continues_in_two_branches,
     ],
 )
-def test_deliberate_use_of_an_exception_gets_no_warning(caplog, body):
-    assert run_task(task(body).job()).log == ()
-    assert caplog.messages == []
+def test_deliberate_use_of_an_exception_gets_no_warning(body):
+    with capture_logs() as logs:
+        assert run_task(task(body).job()).log == ()
+
+    assert logs == []
 
 
 @task
@@ -272,10 +275,21 @@ def test_each_job_has_the_warning_and_the_worker_logs_it_once_for_each_task(clie
     assert sorted(line["type"] for line in logs if line["event"] == "task_warning") == ["child", "coroutine", "thread"]
 
 
-def test_eager_mode_logs_the_warning_once_and_prints_nothing(caplog, capsys):
+def test_eager_mode_logs_the_warning_once(caplog):
     swallows = task(catches_continue)
 
-    EagerClient().enqueue_many([swallows.job(), swallows.job()])
+    with capture_logs() as logs:
+        EagerClient().enqueue_many([swallows.job(), swallows.job()])
+
+    assert [(line["event"], line["type"]) for line in logs] == [("task_warning", "catches_continue")]
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize("run", [run_task, lambda job: EagerClient().enqueue(job)], ids=["run_task", "eager"])
+def test_script_without_a_structlog_setup_gets_the_warning_from_pythons_logger(monkeypatch, caplog, capsys, run):
+    monkeypatch.setattr("structlog.is_configured", lambda: False)
+
+    run(task(catches_continue).job())
 
     assert [(line.name, "'catches_continue'" in line.message) for line in caplog.records] == [("leaseforge", True)]
     assert capsys.readouterr().out == ""

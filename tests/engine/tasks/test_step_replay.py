@@ -10,6 +10,7 @@ from typing import Any, Literal
 from unittest.mock import Mock
 
 import pytest
+from structlog.testing import capture_logs
 
 from leaseforge import JobRef, JobState, PermanentFailure, StepFailed, StepTimeout, current_context
 from leaseforge.tasks import step_requests, step_values
@@ -177,16 +178,17 @@ def test_each_of_many_parallel_failures_runs_once():
     assert calls == list(range(20))
 
 
-def test_step_in_finally_runs_after_the_wait_and_causes_no_warning(caplog):
+def test_step_in_finally_runs_after_the_wait_and_causes_no_warning():
     def body(steps):
         try:
             steps.sleep("nap", 1)
         finally:
             steps.run("release", int)
 
-    outcome = run(body).raise_if_failed()
+    with capture_logs() as lines:
+        outcome = run(body).raise_if_failed()
 
-    assert (names(outcome), caplog.messages) == (["nap", "release"], [])
+    assert (names(outcome), [line for line in lines if line["log_level"] == "warning"]) == (["nap", "release"], [])
 
 
 def test_log_has_each_line_once_and_keeps_the_lines_of_a_replay_that_fails():

@@ -21,6 +21,7 @@ class MistakeLog:
     """Each job's log gets its warnings. The worker's log gets each one once for each task. Any thread may write.
 
     Outside a worker, Python's logger replaces the worker's log, so that the standard output of a script stays the same.
+    A program that has set up structlog gets the worker's events there.
     """
 
     def __init__(self, *, is_in_worker: bool = False) -> None:
@@ -34,7 +35,7 @@ class MistakeLog:
             job.add_log_line(f"warning: {advice}")
         if not is_first((job.claim.type if mistake.is_about_job else "", mistake.key), self._logged):
             return
-        if self._is_in_worker:
+        if self._is_in_worker or structlog.is_configured():
             log.warning(mistake.event or log_events.TASK_WARNING, advice=advice, **mistake.fields, **job.log_fields)
         else:
             logging.getLogger("leaseforge").warning("task '%s': %s", job.claim.type, advice)

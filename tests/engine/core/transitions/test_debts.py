@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.queries.queues import DebtJob, get_queue
 from leaseforge.core.transitions import queue_actions
 from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.model import mistakes
@@ -60,6 +60,19 @@ def test_wait_for_one_unit_is_no_debt_even_if_other_jobs_have_costs(live_queue, 
     live_queue.claim_one()
 
     assert bool(explain_debt(live_queue.run(get_queue(live_queue.name)))) is is_in_debt
+
+
+@pytest.mark.parametrize(("tokens", "is_in_debt"), [(-5, True), (0.5, True), (0.9999, False)])
+def test_queue_names_a_costly_job_until_the_next_start(live_queue, tokens, is_in_debt):
+    set_rate(live_queue, "rate")
+    job_id = live_queue.add("ask", cost=20)
+    later_ms = live_queue.now_ms() + 3_600_000  # the bucket does not fill before
+    bucket = {"tokens": tokens, "tokens_at": later_ms, "debt": f"{later_ms} {job_id} 20 ask"}
+    live_queue.raw.hset(live_queue.key("meta"), mapping=bucket)
+
+    info = live_queue.run(get_queue(live_queue.name))
+
+    assert (info.debt_job, info.is_in_debt) == (DebtJob(job_id, "ask", 20), is_in_debt)
 
 
 def test_short_wait_of_a_busy_queue_warns_only_if_it_is_ended_again(live_queue, warnings):

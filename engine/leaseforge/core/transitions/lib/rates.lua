@@ -2,7 +2,7 @@
 --
 -- Rates count units. A job starts when one unit is available, and then pays its whole cost. Later jobs wait out the
 -- debt, so no cost is too high to start.
--- uses records
+-- uses records, settings
 
 -- One wrong cost must not stop a queue or a key for longer.
 local MAX_DEBT_MS = 3600000
@@ -35,9 +35,10 @@ local function wait_for_token(bucket, rate)
   return math.max(0, math.ceil((1 - bucket) * 1000 / rate))
 end
 
--- Returns whether a queue is in debt: a job has cost more than the bucket had, and the next one waits a second or more.
+-- Returns whether a queue is in debt: a job's cost has emptied the bucket, and the next one waits a second or more.
+-- Workers before 1.2.0 do not note that job.
 local function is_in_debt(bucket, rate)
-  return bucket < 0 and wait_for_token(bucket, rate) >= 1000
+  return (bucket < 0 or read_debt(read_meta())[1] ~= nil) and wait_for_token(bucket, rate) >= 1000
 end
 
 -- Returns the ms from the start of a job to the next start of its key. `interval` is the time for one unit.

@@ -14,6 +14,7 @@ from leaseforge.store.async_store import Store, connect
 from leaseforge.store.sync_store import connect_sync
 from tests.cluster.redis_cluster import OwnCluster
 from tests.support import free_port
+from tests.support.proxy import Proxy
 
 ASKS: dict[str, Callable[[Store], Awaitable[object]]] = {
     "a call": lambda store: store.run(list_queue_names()),
@@ -67,3 +68,16 @@ async def test_stores_skip_a_silent_address(cluster: OwnCluster, monkeypatch, ac
             assert await store.wait(["q"], timeout_s=1.0) is None  # other calls keep their time
         with connect_sync(url, retry_s=0.0, timeout_s=3600) as blocking:  # longer than a test may take
             blocking.check()
+
+
+@pytest.mark.slow
+async def test_stores_connect_although_all_addresses_are_slow(cluster: OwnCluster) -> None:
+    port = cluster.owner("q").port
+    with Proxy(port) as first, Proxy(port) as second:
+        first.latency_s = second.latency_s = 0.3
+        url = f"cluster://127.0.0.1:{first.port},127.0.0.1:{second.port}"
+
+        async with connect(url, retry_s=30.0, timeout_s=30.0) as store:
+            assert await store.run(job_call("q", "1")) is None
+        with connect_sync(url, timeout_s=30.0) as blocking:
+            assert blocking.run(job_call("q", "1")) is None

@@ -2,7 +2,7 @@
 
 import asyncio
 import ssl
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
@@ -72,7 +72,6 @@ def open_client(classes: ClientClasses, address: RedisUrl, *, timeout_s: float |
             node.connection_class = options["connection_class"]
             if len(address.hosts) > 1:
                 node.connection_class = _with_mixin(_QuickReply, node.connection_class)
-                node.connection_kwargs["socket_connect_timeout"] = _DISCOVERY_TIMEOUT_S
     elif classes.is_asyncio:
         for part in with_sentinels(client):
             pool = part.connection_pool
@@ -170,14 +169,26 @@ class _CheckedSend:
 
 
 class _QuickReply:
-    """Mixin for asyncio connections. On Python 3.11, `socket_timeout` would lose a cancellation during a send."""
+    """Mixin for asyncio connections. Gives up on a silent server, and waits longer next time, as it may just be slow.
+
+    On Python 3.11, `socket_timeout` would lose a cancellation during a send.
+    """
+
+    _patience_s = _DISCOVERY_TIMEOUT_S
+
+    async def _connect(self) -> None:
+        await self._await_in_time(super()._connect())  # type: ignore[misc]
 
     async def read_response(self, *args: Any, **options: Any) -> Any:
+        return await self._await_in_time(super().read_response(*args, **options))  # type: ignore[misc]
+
+    async def _await_in_time(self, answer: Awaitable[Any]) -> Any:
         try:
-            async with asyncio.timeout(_DISCOVERY_TIMEOUT_S):
-                return await super().read_response(*args, **options)  # type: ignore[misc]
+            async with asyncio.timeout(self._patience_s):
+                return await answer
         except TimeoutError:
-            raise redis.TimeoutError(f"no reply within {_DISCOVERY_TIMEOUT_S} s") from None
+            waited_s, self._patience_s = self._patience_s, 2 * self._patience_s
+            raise redis.TimeoutError(f"no answer within {waited_s:g} s") from None
 
 
 class _WithPort:

@@ -110,8 +110,11 @@ def retry_all(server_url: str) -> None:
         window.click("//form//button[normalize-space()='Sign in']")
         window.click("//*[@id='sidebar']//a[starts-with(normalize-space(), 'Dead letters')]")
         window.click("//button[normalize-space()='Retry all…']")
-        window.click("//dialog[@open]//input[@value='all']")
-        print(window.evaluate("() => document.querySelector('dialog[open]').innerText"))
+        choice, start = "//dialog[@open]//input[@value='all']", "//a[normalize-space()='Start…']"
+        window.find(f"{choice} | {start}")
+        if not window.evaluate("() => !!document.querySelector('dialog[open]')"):
+            window.click(start)  # after a long count, the operation's page opens instead of the dialog
+        window.click(choice)
         window.click("//dialog[@open]//button[normalize-space()='Retry']")
         window.find("//*[@id='operation']//h1")
 
@@ -162,4 +165,5 @@ def main(release: str, minutes: int) -> None:
     sys.exit(any(faults.values()))
 
 
-main()
+if __name__ == "__main__":
+    main()

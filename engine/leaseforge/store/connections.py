@@ -169,7 +169,7 @@ class _CheckedSend:
 
 
 class _QuickReply:
-    """Mixin for asyncio connections. Gives up on a silent server, and waits longer next time, as it may just be slow.
+    """Mixin for asyncio connections. Each timeout doubles the next one, because the server may just be slow.
 
     On Python 3.11, `socket_timeout` would lose a cancellation during a send.
     """

@@ -393,6 +393,7 @@ def test_wait_for_a_job_of_the_same_worker_warns(client, caplog, waits, queues, 
     assert caplog.text.count("holds its slot") == (warns and waits is waits_in_thread)  # a child has its own log
 
 
+@pytest.mark.one_server
 def test_wait_for_an_ended_job_or_one_in_another_redis_gets_no_warning(client, caplog, databases):
     ended = client.enqueue("send", delay=3600)
     client.cancel(ended)

@@ -64,8 +64,10 @@ async def recovered(peak, options):
         while True:
             job = await peak.enqueue(**options | {"priority": 9, "delay": 3600})
             queue.make_due(job)
-            if job in [claim.id for claim in queue.claim(1, lease_ms=100)]:
-                return job
+            # Under a rate, a claim can come too early. More such jobs would pile up, and starve all others.
+            while queue.state(job) in ("scheduled", "ready"):
+                if job in [claim.id for claim in queue.claim(1, lease_ms=100)]:
+                    return job
 
 
 async def scheduled(peak, options):

@@ -85,8 +85,9 @@ class Peak:
         await self.client.enqueue_many(self.backlog.job(options, **options) for _ in range(jobs))
 
     @contextlib.asynccontextmanager
-    async def worker(self, queues, *, slots=SLOTS, number=0, url=None):
-        async with a_worker(url or self.url, *self._tasks(number), queues=queues, concurrency=slots, lease_s=5.0):
+    async def worker(self, queues, *, slots=SLOTS, number=0, url=None, **settings):
+        tasks = self._tasks(number)
+        async with a_worker(url or self.url, *tasks, queues=queues, concurrency=slots, lease_s=5.0, **settings):
             try:
                 yield
             finally:

@@ -120,10 +120,10 @@ def find_stalls(notes: list[Note]) -> Iterator[tuple[JobName, float, float]]:
         progress_at[key] = note.at
 
 
-def find_overtaken(notes: list[Note]) -> Iterator[tuple[JobName, float, float]]:
+def find_overtaken(waits: list[tuple[JobName, float, float]]) -> Iterator[tuple[JobName, float, float]]:
     """Yields the times in which a job still waited for its first start, although a newer job of its key had started."""
     newest_starts = defaultdict(list)
-    for job, enqueued_at, started_at in find_waits(notes):
+    for job, enqueued_at, started_at in waits:
         starts = newest_starts[job.queue, job.key]
         if starts and enqueued_at < starts[-1][0]:
             yield job, starts[bisect(starts, (enqueued_at, math.inf))][1], started_at
@@ -156,7 +156,7 @@ def report_waits(notes: list[Note], timeline: Timeline) -> int:
         elif not timeline.meets_kill(start, end):
             record(job, "wait", min(end, timeline.rollback_at) - start)
     too_long = 0
-    for job, start, end in chain(find_stalls(notes), find_overtaken(notes)):
+    for job, start, end in chain(find_stalls(notes), find_overtaken(waits)):
         start, end = max(start, timeline.upgraded_at), min(end, timeline.rollback_at)
         meets_kill = timeline.meets_kill(start, end)
         record(job, "kill" if meets_kill else "stall", end - start)

@@ -157,6 +157,7 @@ def main(release: str, minutes: int) -> None:
             "completed jobs that the journal lacks": completed - asyncio.run(count_completed_rows(dsn)),
             "dead jobs": sum(client.queue(queue).counts[JobState.DEAD] for queue in QUEUES),
             "commands that Redis refused": len(take_refusals()),
+            "backlogs that ran out": int(day.fewest_ready == 0),
         }
         print(*(f"{count} {name}" for name, count in faults.items()), sep="\n")
         day.print_memory()

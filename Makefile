@@ -9,7 +9,7 @@ CORES := $(shell .ci/cores)
 PROCESSES ?= $(shell expr $(CORES) + 1)
 BROWSERS ?= $(CORES)
 # These groups wait most, for failovers and system programs.
-test-slow test-system: PROCESSES = $(shell expr $(CORES) + 2)
+test-slow test-system test-long: PROCESSES = $(shell expr $(CORES) + 2)
 # Each test is in one of these groups, or has the mark `soak`.
 QUICK := not slow and not system
 SLOW := slow and not system
@@ -32,8 +32,8 @@ export UV_NO_PROGRESS := 1
 # Modules are compiled at their first import. If Python may not keep them, each start takes three times as long.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help run test test-slow test-system test-all test-pythons test-kubernetes test-newest test-oldest check e2e docs
-.PHONY: test-previous screenshots bench bench-peers proto lock build images clean browser programs
+.PHONY: help run test test-slow test-system test-long test-all test-pythons test-kubernetes test-newest test-oldest check
+.PHONY: e2e docs test-previous screenshots bench bench-peers proto lock build images clean browser programs
 .PHONY: matrix matrix-redis matrix-redis-py matrix-secure matrix-cluster matrix-soak matrix-images
 # The groups of tests would take the cores from each other.
 .NOTPARALLEL:
@@ -57,7 +57,12 @@ test-system: browser programs ## run the tests that need Postgres, nginx and oth
 	$(call pytest,$(PROCESSES),system)
 	$(call pytest,0,system,e2e)
 
-test-all: test test-slow test-system ## run all three groups
+# Quicker than one group after the other: the tests are collected once, and the longest files run beside the others.
+test-long: browser programs ## run the tests of test-slow and test-system together
+	$(call pytest,$(PROCESSES),(slow or system))
+	$(call pytest,$(BROWSERS),(slow or system),e2e)
+
+test-all: test test-long ## run all three groups
 
 test-pythons: $(addprefix test-python,3.12 3.13 3.14) ## run the tests of the worker on newer Pythons (installs them)
 

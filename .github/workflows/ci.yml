@@ -20,7 +20,7 @@ jobs:
       fail-fast: false
       matrix:
         python: ["3.11", "3.13"]
-        target: [check, test, test-slow, test-system, test-oldest, build, docs]
+        target: [check, test, test-long, test-oldest, build, docs]
         include:
           # It installs its own Pythons, so it runs once.
           - {python: "3.11", target: test-pythons}

@@ -30,8 +30,10 @@ _ALLOCATOR = {"GLIBC_TUNABLES": "glibc.malloc.tcache_count=1000"}
 class EmbeddedServer:
     """A server process and its data folder.
 
-    A `durable` server writes an append-only file, so that a killed process loses no data. Others store nothing. With
-    `port`, the server listens on the loopback interface, otherwise on a Unix socket that only its owner can open.
+    A `durable` server writes an append-only file, so that a killed process loses no data. A power failure loses what
+    the operating system has not yet put on the disk. Other servers store nothing.
+
+    With `port`, the server listens on the loopback interface, otherwise on a Unix socket that only its owner can open.
     """
 
     def __init__(
@@ -169,6 +171,9 @@ class EmbeddedServer:
             "maxmemory-policy": "noeviction",
             "port": str(self.port or 0),
         }
+        if self.durable:
+            # `everysec` can answer before it writes, so a kill would lose data. `always` is slow on many laptops.
+            options["appendfsync"] = "no"
         if self._socket_path is not None:
             options |= {"unixsocket": str(self._socket_path), "unixsocketperm": "700"}
         else:

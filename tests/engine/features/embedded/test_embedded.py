@@ -1,6 +1,7 @@
 import os
 import signal
 import stat
+import time
 from pathlib import Path
 
 import pytest
@@ -40,6 +41,19 @@ def test_acknowledged_writes_survive_a_killed_server(tmp_path: Path) -> None:
 
         with redis.Redis.from_url(server.url) as client:
             assert client.llen("written") == 200
+
+
+def test_each_write_is_in_the_file_before_its_reply(tmp_path: Path) -> None:
+    """It writes for over a second, because Redis's default delays writes only during the fsync of each second."""
+    with EmbeddedServer(tmp_path / "data") as server, redis.Redis.from_url(server.url) as client:
+        [file] = server.data_dir.glob("appendonlydir/*.incr.aof")
+        until = time.monotonic() + 1.5
+        while time.monotonic() < until:
+            size = file.stat().st_size
+
+            client.incr("written")
+
+            assert file.stat().st_size > size
 
 
 def test_only_its_owner_can_open_the_socket(tmp_path: Path) -> None:

@@ -8,6 +8,7 @@ from leaseforge.model.errors import StoreUnavailable
 from leaseforge_control.jobs import default_queue
 from tests.api.conftest import serving
 from tests.support import eventually
+from tests.support.secure_redis import secure_url
 
 welcome = task(name="welcome", queue="mail")(lambda: None)
 WELCOME = {"type": "welcome"}
@@ -23,7 +24,7 @@ async def client(store, paused_incident_loops):
 @pytest.fixture
 def start_worker(client, admin, redis_url, request):
     async def start(queues, tasks=(welcome,)):
-        worker = Worker(tasks, queues=queues, redis_url=redis_url).__enter__()
+        worker = Worker(tasks, queues=queues, redis_url=secure_url(redis_url, "worker")).__enter__()
         request.addfinalizer(lambda: worker.__exit__(None, None, None))
 
         async def is_listed():

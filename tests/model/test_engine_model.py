@@ -16,10 +16,12 @@ from hypothesis import HealthCheck, seed, settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model import limits
 from leaseforge.store import call
 from leaseforge.store.scripts import SCRIPTS, Script
 from leaseforge.store.sync_store import connect_sync
 from tests.model.actions import ACTIONS, FIRST, Action, Ending, Enqueue, Exchange, Order
+from tests.model.clockwork import GRID_MS
 from tests.model.comparison import Comparison
 from tests.support.raw_client import raw_client
 
@@ -62,8 +64,12 @@ def without_early_drops(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 @pytest.fixture
-def machine(redis_url: str, without_early_drops: None) -> Iterator[type[EngineMachine]]:
+def machine(
+    redis_url: str, without_early_drops: None, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[type[EngineMachine]]:
     """The machine on the test's database; whatever it did to the server is undone."""
+    # A refused enqueue trims. With less than a whole step, the real time within the step would decide what goes.
+    monkeypatch.setattr(limits, "KEEP_RECENT_MS", GRID_MS)
     with connect_sync(redis_url) as store, raw_client(redis_url) as raw:
         comparison = Comparison(raw, store)
         yield type("Machine", (EngineMachine,), {"comparison": comparison})

@@ -1,7 +1,6 @@
-"""Ten queues drain on one primary and on three. Run with -s to see the rates."""
+"""Ten queues drain on one primary and on three. Run with -s to see the CPU times."""
 
 import asyncio
-import time
 from pathlib import Path
 
 import pytest
@@ -34,19 +33,20 @@ async def measure(cluster: OwnCluster) -> float:
         for load in loads:
             await load.enqueue(JOBS_PER_QUEUE)
         before = {node: cpu_seconds(node) for node in cluster.nodes}
-        started = time.monotonic()
         await asyncio.gather(*map(drain, loads))
     used = [round(cpu_seconds(node) - before[node], 2) for node in cluster.nodes]
     shares = [sum(cluster.owner(load.queue) is node for load in loads) for node in cluster.nodes]
-    print(f"\nqueues {shares}: drained in {time.monotonic() - started:.2f} s, CPU seconds {used}")
+    print(f"\nqueues {shares}: CPU seconds {used}")
     return max(used)
 
 
 @pytest.mark.soak
 async def test_three_primaries_share_the_work_of_ten_queues(tmp_path: Path) -> None:
-    busiest = {}
-    for primaries in (1, 3):
-        with running_cluster(tmp_path / str(primaries), binary=chosen_binary(), primaries=primaries) as cluster:
-            busiest[primaries] = await measure(cluster)
+    with (
+        running_cluster(tmp_path / "1", binary=chosen_binary(), primaries=1) as one,
+        running_cluster(tmp_path / "3", binary=chosen_binary(), primaries=3) as three,
+    ):
+        # Both at once, because the same work can take twice the CPU time when the machine is busier.
+        busiest_of_one, busiest_of_three = await asyncio.gather(measure(one), measure(three))
 
-    assert busiest[1] / busiest[3] > 1.3
+    assert busiest_of_one / busiest_of_three > 1.3

@@ -163,6 +163,17 @@ def eats_cpu(ctx: Context, payload: float) -> int:
 
 
 @task(isolate=True)
+def makes_cpu_clocks_differ(ctx: Context, payload: None) -> int:
+    """Leaves `process_time` 2 s behind the kernel's count of timer ticks, as many jobs on a busy machine do."""
+    exact = time.process_time
+    end = exact() + 2
+    while exact() < end:
+        pass
+    time.process_time = lambda: exact() - 2
+    return os.getpid()
+
+
+@task(isolate=True)
 def holds_the_interpreter(ctx: Context, payload: str) -> bool:
     """A catastrophic regular expression: one call into C that lets no other thread of the process run."""
     Path(payload).write_text(str(os.getpid()))

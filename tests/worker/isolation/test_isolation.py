@@ -231,6 +231,15 @@ async def test_processor_time_is_counted_again_for_each_job(running: Run) -> Non
     assert "more than 1 s" in settlement.error_message
 
 
+@pytest.mark.slow
+@pytest.mark.linux
+async def test_job_gets_its_processor_time_in_a_process_whose_cpu_clocks_differ(running: Run) -> None:
+    runner = running(tasks.makes_cpu_clocks_differ, tasks.eats_cpu)
+    pid = await result(runner, "makes_cpu_clocks_differ")
+
+    assert await result(runner, "eats_cpu", 0.2) == pid
+
+
 @pytest.mark.parametrize("reason", [Stop.TIMEOUT, Stop.CANCELLED, Stop.RELEASED, Stop.FENCED])
 @pytest.mark.parametrize("name", ["waits", "looks"])
 async def test_a_handler_that_checks_for_a_stop_ends_and_keeps_its_process(

@@ -4,6 +4,7 @@ import math
 import resource
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import structlog
@@ -15,6 +16,8 @@ log = structlog.get_logger()
 
 _MIB = 1024 * 1024
 _STATM = Path("/proc/self/statm")
+_CPUCLOCK_PROF = -8
+"""Linux's id of the clock that counts the user and system time of this process. Python has no name for it."""
 
 
 class Limits:
@@ -31,7 +34,7 @@ class Limits:
         """Sets the limits of the task."""
         memory_mb, cpu_s = self._isolation.memory_mb, self._isolation.cpu_s
         if cpu_s is not None:
-            self._limit(resource.RLIMIT_CPU, math.ceil(time.process_time()) + cpu_s)
+            self._limit(resource.RLIMIT_CPU, math.ceil(_used_cpu_s()) + cpu_s)
         if memory_mb is not None and (size := address_space()):
             self._limit(resource.RLIMIT_AS, size + memory_mb * _MIB)
 
@@ -66,6 +69,17 @@ class ProcessUsage:
         if 0 < self._max_attempts <= self._attempts:
             return True
         return isolation.memory_mb is not None and address_space() - self._size_at_start > isolation.memory_mb * _MIB
+
+
+def _used_cpu_s() -> float:
+    """The processor time that the system compares with RLIMIT_CPU.
+
+    Linux counts it in timer ticks. On a busy machine, that count drifts away from `time.process_time`.
+    """
+    if sys.platform == "linux":
+        with suppress(OSError):  # a sandbox may lack the clock
+            return time.clock_gettime(_CPUCLOCK_PROF)
+    return time.process_time()
 
 
 def address_space() -> int:

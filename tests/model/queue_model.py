@@ -313,7 +313,7 @@ class QueueModel(AttemptModel):
         """Removes the ready jobs that were there when an operator looked."""
         doomed = [job_id for job_id in self.ready() if self.jobs[job_id].seq <= sequence]
         doomed = [job_id for job_id in doomed if (self.jobs[job_id].ready_at or 0) <= as_of]
-        doomed = [job_id for job_id in doomed if (self.jobs[job_id].restored_at or 0) <= as_of]
+        doomed = [job_id for job_id in doomed if (at := self.jobs[job_id].restored_at) is None or at <= as_of]
         for job_id in doomed:
             self._discard(job_id)
             if self.is_memory_high:

@@ -1,5 +1,6 @@
 """Queues and workers over HTTP."""
 
+import time
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -12,6 +13,7 @@ from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, report_worker, settle, worker_report
+from tests.support import eventually
 
 
 async def enqueue(
@@ -25,6 +27,8 @@ async def enqueue(
 async def test_a_queue_shows_how_many_jobs_are_in_each_state(
     client: Client, admin: dict[str, str], store: Store
 ) -> None:
+    # Rates leave out the current bucket of 10 s, so it must not end during the test.
+    await eventually(lambda: time.time() % 10 < 5)
     await kill_job(store, "mail")
     await settle(store, await claim_job(store, "mail"), Outcome.COMPLETE, result=b'{"ok":true}')
     await claim_job(store, "mail")

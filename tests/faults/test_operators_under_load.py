@@ -5,7 +5,7 @@ import random
 import signal
 import threading
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -141,8 +141,9 @@ async def _storm(store: Store, crew: Crew, chance: random.Random, *, jobs: int, 
     assert len(produced.acknowledged) == jobs
     seen = audit(crew.url, crew.ledger, produced, gone=purged + len(done["delete"]))[QUEUE]
     _check_totals(seen, done, purged, jobs)
+    records = seen.undeleted
     for job_id in ids:
-        _check_job(job_id, seen, {verb: ids_done[job_id] for verb, ids_done in done.items()})
+        _check_job(job_id, records.get(job_id), {verb: ids_done[job_id] for verb, ids_done in done.items()})
 
 
 def _check_totals(seen: Snapshot, done: dict[str, Counter[str]], purged: int, jobs: int) -> None:
@@ -155,9 +156,8 @@ def _check_totals(seen: Snapshot, done: dict[str, Counter[str]], purged: int, jo
     assert {name: seen.counts.get(name, 0) for name in told} == told
 
 
-def _check_job(job_id: str, seen: Snapshot, done: dict[str, int]) -> None:
+def _check_job(job_id: str, record: Mapping[str, str] | None, done: dict[str, int]) -> None:
     """A job's end against all that operators were told of it."""
-    record = seen.undeleted.get(job_id)
     assert done["delete"] <= 1
     if record is None:
         return

@@ -44,6 +44,7 @@ class Installation:
     start: StartProcess
     redis_url: str
     stop_delay: str
+    waits_for_proxy: bool
     servers: dict[int, Process] = field(default_factory=dict)
     workers: dict[int, Process] = field(default_factory=dict)
 
@@ -84,6 +85,8 @@ class Installation:
     def restart_servers(self) -> None:
         """One after the other, in order."""
         for port, server in list(self.servers.items()):
+            if self.waits_for_proxy:
+                self._wait_until_all_get_requests()
             self._end(server)
             self.serve(port)
             eventually_sync(partial(self._is_ready, port), within_s=120, every_s=0.1)
@@ -94,6 +97,10 @@ class Installation:
             self._end(worker)
             self.work(number)
             self.workers[number].wait_for_output("worker_started", within_s=120)
+
+    def _wait_until_all_get_requests(self) -> None:
+        for server in self.servers.values():
+            server.wait_for_output("job_enqueued")
 
     def _end(self, process: Process) -> None:
         process.end(within_s=120)
@@ -156,7 +163,8 @@ def _roll(
     start_proxy: StartProxy = nginx,
     stop_delay: str = "1",
 ) -> None:
-    installation = Installation(processes, redis_url, stop_delay)
+    # Traefik uses a new server only after its next health check, and answers 503 if the other one is gone by then.
+    installation = Installation(processes, redis_url, stop_delay, waits_for_proxy=start_proxy is traefik)
     for port in (free_port(), free_port()):
         installation.serve(port)
     for number in range(3):

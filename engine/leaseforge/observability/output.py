@@ -6,6 +6,7 @@ A line is written before the call returns, so a crash loses none. A slow reader 
 import io
 import os
 import select
+import socket
 import stat
 import sys
 import threading
@@ -107,11 +108,23 @@ def _write_some(data: memoryview, *, is_socket: bool) -> int:
 def _write_without_waiting(data: bytes | memoryview) -> int | None:
     """Returns the number of bytes written. None for terminals, named pipes, macOS and the pipes of older kernels."""
     try:
-        return os.pwritev(_STDOUT, (data,), -1, _NO_WAIT) if _NO_WAIT else None
+        return os.pwritev(_STDOUT, (data,), -1, _NO_WAIT) if _NO_WAIT else _send_without_waiting(data)
     except BlockingIOError:
         return 0
     except OSError:
         return None
+
+
+def _send_without_waiting(data: bytes | memoryview) -> int | None:
+    """Writes to a socket if Python lacks `RWF_NOWAIT`, as conda's does. Raises OSError for any other output."""
+    if sys.platform != "linux":
+        return None
+    # With this type, Python leaves the descriptor blocking even if the program has a default timeout.
+    output = socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK, fileno=_STDOUT)
+    try:
+        return output.send(data, socket.MSG_DONTWAIT)
+    finally:
+        output.detach()
 
 
 @cache

@@ -91,9 +91,12 @@ def test_a_slow_reader_loses_nothing(run: Run) -> None:
 
 @pytest.mark.linux
 @pytest.mark.slow
-def test_a_slow_reader_of_a_socket_counts_as_progress() -> None:
+@pytest.mark.parametrize("system", ["this system", "older Linux"])
+def test_a_slow_reader_of_a_socket_counts_as_progress(system: str) -> None:
     ours, theirs = socket.socketpair()
-    code = START + "log_many(1000)"
+    # A default timeout makes Python's sockets non-blocking, which would break `print`.
+    program = "import socket; socket.setdefaulttimeout(5); log_many(1000); assert os.get_blocking(1)"
+    code = "\n".join([START, SYSTEMS[system], program])
     with ours, theirs, subprocess.Popen([sys.executable, "-c", code], stdout=theirs) as child:
         theirs.close()
         received = ours.recv(2000)

@@ -183,7 +183,9 @@ class Shop:
         attempts = [span for span in spans.values() if span["op"] == "queue.process"]
         assert sorted(span["name"] for span in attempts) == ATTEMPTS
         assert [span["name"] for span in attempts if span["status"] != "ok"] == ["order"]
-        published = sorted(span["name"] for span in spans.values() if span["op"] == "queue.publish")
+        # From Django 6 on, Sentry's own integration puts a span around ours.
+        ours = [span for span in spans.values() if span.get("data", {}).get("sentry.origin") != "auto.http.django"]
+        published = sorted(span["name"] for span in ours if span["op"] == "queue.publish")
         assert published == ["legacy", "order", "pack", "pack", "shop.tasks.mail"]
 
 

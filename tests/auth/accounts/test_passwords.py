@@ -1,6 +1,7 @@
 """Password checks: right, wrong, nobody's, too long, and too many at once."""
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator
 
 import pytest
@@ -63,17 +64,20 @@ async def test_too_many_checks_at_once_are_refused_and_the_pool_recovers() -> No
     passwords.close()
 
 
-async def test_a_caller_that_goes_away_still_counts_until_its_check_is_done() -> None:
+async def test_a_caller_that_goes_away_still_counts_until_its_check_is_done(monkeypatch) -> None:
+    may_end = threading.Event()
+    monkeypatch.setattr("argon2.PasswordHasher.verify", lambda *_: may_end.wait(30))
     passwords = Passwords(threads=1, max_waiting=0)
     impatient = asyncio.create_task(passwords.verify(None, "x"))
     await asyncio.sleep(0)
     impatient.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await impatient
 
     with pytest.raises(TooBusy):
         await passwords.verify(None, "x")
 
-    with pytest.raises(asyncio.CancelledError):
-        await impatient
+    may_end.set()
     passwords.close()
 
 

@@ -20,10 +20,12 @@ jobs:
       fail-fast: false
       matrix:
         python: ["3.11", "3.13"]
-        target: [check, test, test-long, test-oldest, build, docs]
+        target: [check, test, test-long, build, docs]
         include:
           # It installs its own Pythons, so it runs once.
           - {python: "3.11", target: test-pythons}
+          # The oldest packages do not compile on Python 3.13.
+          - {python: "3.11", target: test-oldest}
     env:
       CI: "true"
     steps:

@@ -107,16 +107,24 @@ def _write_some(data: memoryview, *, is_socket: bool) -> int:
 
 def _write_without_waiting(data: bytes | memoryview) -> int | None:
     """Returns the number of bytes written. None for terminals, named pipes, macOS and the pipes of older kernels."""
-    try:
-        return os.pwritev(_STDOUT, (data,), -1, _NO_WAIT) if _NO_WAIT else _send_without_waiting(data)
-    except BlockingIOError:
-        return 0
-    except OSError:
-        return None
+    for write in (_write_with_flag, _send_with_flag):
+        try:
+            if (written := write(data)) is not None:
+                return written
+        except BlockingIOError:
+            return 0
+        except OSError:
+            continue
+    return None
 
 
-def _send_without_waiting(data: bytes | memoryview) -> int | None:
-    """Writes to a socket if Python lacks `RWF_NOWAIT`, as conda's does. Raises OSError for any other output."""
+def _write_with_flag(data: bytes | memoryview) -> int | None:
+    """Writes to a pipe or a socket. Linux refuses the flag before 6.4, and conda's Python lacks it."""
+    return os.pwritev(_STDOUT, (data,), -1, _NO_WAIT) if _NO_WAIT else None
+
+
+def _send_with_flag(data: bytes | memoryview) -> int | None:
+    """Writes to a socket on any Linux. Raises OSError for any other output."""
     if sys.platform != "linux":
         return None
     # With this type, Python leaves the descriptor blocking even if the program has a default timeout.

@@ -32,13 +32,14 @@ def stall():
 """
 SYSTEMS = {
     "this system": "",
-    "older Linux": "output._NO_WAIT = 0",
+    "older Linux": "output._NO_WAIT <<= 27",  # an unknown flag, which the kernel refuses in the same way
+    "conda's Python": "output._NO_WAIT = 0",
     "only blocking writes": "output._NO_WAIT = 0; output._reopen_pipe = lambda: None",
 }
 Run = Callable[[str], subprocess.Popen[bytes]]
 
 
-@pytest.fixture(params=SYSTEMS)
+@pytest.fixture(params=["this system", "conda's Python", "only blocking writes"])
 def run(request: pytest.FixtureRequest) -> Iterator[Run]:
     def start(code: str) -> subprocess.Popen[bytes]:
         command = [sys.executable, "-c", "\n".join([START, SYSTEMS[request.param], textwrap.dedent(code)])]
@@ -91,7 +92,7 @@ def test_a_slow_reader_loses_nothing(run: Run) -> None:
 
 @pytest.mark.linux
 @pytest.mark.slow
-@pytest.mark.parametrize("system", ["this system", "older Linux"])
+@pytest.mark.parametrize("system", ["this system", "older Linux", "conda's Python"])
 def test_a_slow_reader_of_a_socket_counts_as_progress(system: str) -> None:
     ours, theirs = socket.socketpair()
     # A default timeout makes Python's sockets non-blocking, which would break `print`.
@@ -130,7 +131,7 @@ def test_prints_and_lines_keep_their_order_in_a_fork_and_up_to_a_crash(run: Run)
 
 
 @pytest.mark.linux
-@pytest.mark.parametrize("run", ["this system", "older Linux"], indirect=True)
+@pytest.mark.parametrize("run", ["this system", "older Linux", "conda's Python"], indirect=True)
 def test_a_pipe_with_room_needs_no_thread(run: Run) -> None:
     child = run("log_many(1); output.BlockingWriter.write = None; log_many(5)")
 

@@ -41,13 +41,14 @@ exec setpriv --no-new-privs chroot --userspec=10001:10001 --groups= "$tree" "$@"
 class Images:
     """A store of images in a folder of its own, and one base: a Debian with nothing but Python."""
 
-    def __init__(self, builder: Builder, folder: Path, *, driver: str = "vfs") -> None:
+    def __init__(self, builder: Builder, folder: Path) -> None:
         self.builder = builder
         self._folder = folder
         folder.chmod(0o755)
         self.home = self.new_folder("home")
         os.chown(self.home, self.builder.uid, self.builder.gid)
-        self.store_options = [f"--root={self.home}/store", f"--runroot={self.home}/run", f"--storage-driver={driver}"]
+        # Builds share their layers. Without an overlay, each layer would be a copy of the whole image.
+        self.store_options = [f"--root={self.home}/store", f"--runroot={self.home}/run", "--storage-driver=overlay"]
         self._buildah = ["buildah", *self.store_options]
         self.context = folder / "context"
         self._trees: dict[str, Path] = {}
@@ -79,7 +80,8 @@ class Images:
 
     def close(self) -> None:
         """Removes it all; what the builder's namespace owns is removed from inside."""
-        _run(*self.builder.inside("rm", "-rf", self.home / "store", self.home / "run", home=self.home))
+        owned = (self.home / "store", self.home / "run", *self._trees.values())
+        _run(*self.builder.inside("rm", "-rf", *owned, home=self.home))
         shutil.rmtree(self._folder)
 
     def new_folder(self, name: str) -> Path:
@@ -111,7 +113,7 @@ class Images:
         arguments = {"PYTHON_IMAGE": BASE, "PIP_NO_INDEX": "1"} | arguments
         given = [part for name, value in arguments.items() for part in ("--build-arg", f"{name}={value}")]
         name = f"localhost/leaseforge-{target}:test"
-        argv = ["bud", "--quiet", "--isolation", "chroot", "--pull-never", "--format", "docker", *given]
+        argv = ["bud", "--quiet", "--layers", "--isolation", "chroot", "--pull-never", "--format", "docker", *given]
         target_option = [] if file else ["--target", target]
         file = file or self.context / "deploy/docker/Dockerfile"
         self._call(*argv, "--file", str(file), *target_option, "--tag", name, str(context or self.context))
@@ -138,9 +140,11 @@ class Images:
         """Its root file system."""
         if image not in self._trees:
             container = self._call("from", "--pull-never", image)
-            mounting = self.builder.inside(*self._buildah, "mount", container, home=self.home)
-            # What is mounted is a folder of the store, which stays.
-            self._trees[image] = Path(_run(*mounting).strip())
+            self._trees[image] = self.home / container
+            # The mount ends with its namespace, so the tree is a copy.
+            copy = ["sh", "-ec", 'mounted=$("$@"); cp --archive "$mounted" "$0"', self._trees[image]]
+            _run(*self.builder.inside(*copy, *self._buildah, "mount", container, home=self.home))
+            self._call("rm", container)
         return self._trees[image]
 
     def argv(

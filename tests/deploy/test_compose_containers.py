@@ -4,15 +4,12 @@ import json
 import os
 import signal
 import subprocess
-import tempfile
 from collections.abc import Iterator
 from functools import partial
 from importlib.metadata import version
-from pathlib import Path
 
 import pytest
 
-from tests.deploy.builder import builder
 from tests.deploy.images import BASE, Images
 from tests.deploy.podman import Podman
 from tests.support import eventually_sync
@@ -44,21 +41,10 @@ print(json.dumps(send(path, body, Authorization="Bearer " + send("auth/login", l
 
 
 @pytest.fixture(scope="module")
-def images() -> Iterator[Images]:
-    # Compose builds in layers. Without an overlay, each one would be a copy of the whole image.
-    made = Images(builder(), Path(tempfile.mkdtemp(prefix="leaseforge-images-")), driver="overlay")
-    try:
-        made.prepare()
-        # The folders of the official image.
-        layout = '--customize-hook=chroot "$1" sh -c "chmod 755 /etc/redis && install -d -o 999 -g 1000 /data"'
-        made.make_base(VARIABLES["REDIS_IMAGE"], "--include=redis-server", layout)
-        yield made
-    finally:
-        made.close()
-
-
-@pytest.fixture(scope="module")
 def podman(images: Images, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Podman]:
+    # The folders of the official image.
+    layout = '--customize-hook=chroot "$1" sh -c "chmod 755 /etc/redis && install -d -o 999 -g 1000 /data"'
+    images.make_base(VARIABLES["REDIS_IMAGE"], "--include=redis-server", layout)
     podman = Podman(images)
     with podman.serving(tmp_path_factory.mktemp("podman") / "service.log"):
         yield podman

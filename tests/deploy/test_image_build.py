@@ -5,9 +5,8 @@ import re
 import signal
 import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from importlib.metadata import version
 from pathlib import Path
 
@@ -20,7 +19,7 @@ from leaseforge.model.jobs import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode
-from tests.deploy.builder import ACCOUNT, builder
+from tests.deploy.builder import ACCOUNT
 from tests.deploy.dockerfile import DOCKER
 from tests.deploy.images import BASE, Images
 from tests.support import Process, eventually_sync, free_port, unavailable
@@ -29,16 +28,6 @@ pytestmark = [pytest.mark.soak, pytest.mark.linux, pytest.mark.timeout(2400)]
 
 SECRET = "a secret for this test of more than thirty-two bytes"
 Start = Callable[..., Process]
-
-
-@pytest.fixture(scope="module")
-def images() -> Iterator[Images]:
-    made = Images(builder(), Path(tempfile.mkdtemp(prefix="leaseforge-images-")))
-    try:
-        made.prepare()
-        yield made
-    finally:
-        made.close()
 
 
 @pytest.fixture(scope="module")

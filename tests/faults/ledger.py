@@ -5,6 +5,8 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.processes import read_whole_lines
+
 
 @dataclass(frozen=True, slots=True)
 class Line:
@@ -35,7 +37,7 @@ class Ledger:
 
     def lines(self) -> list[Line]:
         """Everything noted so far."""
-        return [Line(**json.loads(line)) for line in self.file.read_text().splitlines()]
+        return [Line(**json.loads(line)) for line in read_whole_lines(self.file)]
 
     def noted(self, what: str, job_id: str | None = None) -> list[Line]:
         """The notes of one kind, of one job if named."""

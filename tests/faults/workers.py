@@ -67,7 +67,7 @@ class Crew:
 
 def log_lines(child: Process, event: str) -> list[dict[str, Any]]:
     """The worker's log lines of one event."""
-    lines = (line for line in child.output().splitlines() if line.startswith("{") and line.endswith("}"))
+    lines = (line for line in child.lines() if line.startswith("{") and line.endswith("}"))
     return [line for line in map(json.loads, lines) if line.get("event") == event]
 
 

@@ -23,6 +23,11 @@ def reset_ignored_signals() -> None:
             signal.signal(number, lambda *_: None)
 
 
+def read_whole_lines(file: Path) -> list[str]:
+    """Leaves out an unfinished last line. A reader can see half of a write that crosses a page of the file."""
+    return file.read_text(encoding="utf-8", errors="replace").split("\n")[:-1]
+
+
 class Process:
     """A child in a session of its own. `env` is added to the test's environment; None as a value removes a name."""
 
@@ -70,6 +75,10 @@ class Process:
     def output(self) -> str:
         """Everything it printed so far, stdout and stderr together."""
         return self.output_file.read_text(encoding="utf-8", errors="replace")
+
+    def lines(self) -> list[str]:
+        """The whole lines that it printed so far."""
+        return read_whole_lines(self.output_file)
 
     def wait_for_output(self, text: str, *, within_s: float = 30.0) -> str:
         """Wait until it has printed the text; a child that ends before fails at once with what it said."""

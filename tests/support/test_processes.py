@@ -31,6 +31,13 @@ def test_a_child_does_not_inherit_ignored_signals(processes: Callable[..., Proce
     assert child.wait() != 0
 
 
+def test_an_unfinished_line_is_left_out(processes: Callable[..., Process]) -> None:
+    child = processes([sys.executable, "-c", "print('whole'); print('half', end='')"])
+    child.wait()
+
+    assert child.lines() == ["whole"]
+
+
 def test_a_forked_module_runs_like_a_new_interpreter(processes: Callable[..., Process], tmp_path: Path) -> None:
     lines = ["import os, sys", "print(__name__, sys.argv[1:], os.environ['WHO'], os.getcwd())", "sys.exit(3)"]
     (tmp_path / "shown.py").write_text("\n".join(lines))

@@ -3,6 +3,7 @@
 from datetime import UTC, datetime, timedelta
 
 from tests.support import eventually_sync
+from tests.support.processes import read_whole_lines
 
 QUEUES = ("main", "side", "target")
 LATER = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
@@ -23,7 +24,7 @@ class Site:
         (self.folder / "broken").unlink()
 
     def effects(self):
-        return [tuple(line.split()) for line in (self.folder / "effects").read_text().splitlines()]
+        return [tuple(line.split()) for line in read_whole_lines(self.folder / "effects")]
 
     def names(self, what):
         return [name for _, name, effect in self.effects() if effect == what]

@@ -156,7 +156,7 @@ class Shop:
             with Client(self.env["LEASEFORGE_REDIS_URL"]) as client:
                 client.enqueue("render", {"place": "next"})
             worker.wait_for_output('"after-next ')
-        self._check_values([json.loads(line) for line in worker.output().splitlines() if '"logger": "shop"' in line])
+        self._check_values([json.loads(line) for line in worker.lines() if '"logger": "shop"' in line])
         self._check_opentelemetry(self._collector.trace(self._trace_id))
         self._check_sentry(sentry_spans(self._folder))
 

@@ -57,11 +57,11 @@ def test_log_lines_say_whose_trace_they_belong_to(installation: Installation, wo
     job = installation.enqueue(caller, "follow", queue="logs")
 
     def lines_of_worker() -> list[dict[str, str]]:
-        return [json.loads(line) for line in worker.output().splitlines() if job["id"] in line]
+        return [json.loads(line) for line in worker.lines() if job["id"] in line]
 
     eventually_sync(lambda: "job_completed" in {line["event"] for line in lines_of_worker()})
     told = lines_of_worker()
-    asked = [json.loads(line) for line in installation.server.output().splitlines() if job["id"] in line]
+    asked = [json.loads(line) for line in installation.server.lines() if job["id"] in line]
 
     assert {line["event"] for line in told} >= {"job_claimed", "job_started", "job_completed"}
     for line in [*told, *asked]:

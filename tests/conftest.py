@@ -39,7 +39,11 @@ SYSTEM_FIXTURES = {"postgres", "prometheus", "promtool", "certified", "faketime"
 """A test gets the mark `system` if it uses one of these fixtures, directly or through another fixture."""
 SLOW_FOLDERS = ("tests/bench/", "tests/cluster/", "tests/faults/", "tests/interleavings/", "tests/soak/")
 """All tests in these folders get the mark `slow`."""
-LONG_FILES = ("tests/deploy/test_redis_life.py", "tests/worker/effects/test_effects.py")
+LONG_FILES = (
+    "tests/deploy/test_redis_life.py",
+    "tests/model/test_engine_model.py",
+    "tests/worker/effects/test_effects.py",
+)
 """These files start first. In their usual place, each would run alone for minutes at the end of its group."""
 
 

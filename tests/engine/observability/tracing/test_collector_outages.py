@@ -53,7 +53,7 @@ def test_an_unresponsive_collector_delays_neither_jobs_nor_shutdown(
         eventually_sync(partial(_is_done, client, ids[-1]), within_s=30)
         worker.signal(signal.SIGTERM)
         assert worker.wait(within_s=20) == 0
-        lines = [json.loads(line) for line in worker.lines() if line.startswith("{")]
+        lines = [json.loads(line) for line in worker.output().splitlines() if line.startswith("{")]
 
     stopped = next(line for line in lines if line["event"] == "worker_stopped")
     assert stopped["abandoned"] == 0

@@ -13,6 +13,7 @@ from tests.cluster.redis_cluster import running_cluster
 from tests.engine.features.journal.conftest import execute
 from tests.engine.features.journal.copies import copy_all
 from tests.engine.observability.tracing.conftest import check_connected, one
+from tests.support import eventually_sync
 from tests.support.leaseforge_processes import LEASEFORGE
 from tests.support.raw_client import raw_client
 from tests.support.sentry import FILE_TRANSPORT, sentry_spans, use_sdk
@@ -155,7 +156,7 @@ class Shop:
                 worker.wait_for_output(f'"{place} ', within_s=60)
             with Client(self.env["LEASEFORGE_REDIS_URL"]) as client:
                 client.enqueue("render", {"place": "next"})
-            worker.wait_for_output('"after-next ')
+            eventually_sync(lambda: any('"after-next ' in line for line in worker.lines()), within_s=30)
         self._check_values([json.loads(line) for line in worker.lines() if '"logger": "shop"' in line])
         self._check_opentelemetry(self._collector.trace(self._trace_id))
         self._check_sentry(sentry_spans(self._folder))

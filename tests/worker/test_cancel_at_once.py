@@ -11,13 +11,14 @@ from leaseforge.store import subscriptions
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.loops import follow_up_forwarder, sweeper
 from leaseforge_worker.loops.cancel_listener import CancelListener
+from leaseforge_worker.running import prefetch, slots
 from tests.engine.client.test_notifications import old_users  # noqa: F401 -- a fixture
 from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import start, start_children
 from tests.support.waiting import eventually
 from tests.worker.builders import Clock, claimed, claimed_job
-from tests.worker.workers import a_worker
+from tests.worker.workers import a_worker, ended, running
 
 pytestmark = pytest.mark.one_server
 
@@ -196,3 +197,26 @@ async def test_message_that_overtakes_the_reply_of_the_claim_still_counts():
 
     await eventually(lambda: calls)
     assert calls == ["renew"]
+
+
+async def test_job_that_is_cancelled_while_claimed_ahead_does_not_start(client, store, redis_url, monkeypatch):
+    monkeypatch.setattr(prefetch.Prefetch, "depth", lambda *_: 1)
+    monkeypatch.setattr(slots, "STALLED_S", 60)
+    started, go_on = [], asyncio.Event()
+
+    @task
+    async def work(name: str):
+        started.append(name)
+        await go_on.wait()
+
+    async with a_worker(redis_url, work, concurrency=1) as worker:
+        _, ahead = await client.enqueue_many([work.job("first"), work.job("ahead")])
+        await running(store, 2)
+        await client.cancel(ahead.id)
+
+        assert (await ended(store, ahead.id)).state == "cancelled"
+        go_on.set()
+        await client.wait(await client.enqueue(work.job("last")), timeout=30)
+
+    assert started == ["first", "last"]
+    assert worker.meters.settled.get("cancelled") == 1  # by the worker, not by the end of its lease

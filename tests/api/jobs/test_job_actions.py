@@ -7,6 +7,7 @@ from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.worker import Outcome, log_call
 from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
+from leaseforge_api.jobs import action_routes
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, settle
@@ -45,6 +46,21 @@ async def test_a_job_that_waits_is_cancelled_at_once(client: Client, admin: dict
         assert (job["status"], job["cancel_requested"]) == ("cancelled", False)
         assert job["finished_at"] is not None
         assert job == (await client.get(f"/api/jobs/{job_id}", headers=admin)).json()
+
+
+async def test_an_action_succeeds_if_its_job_is_deleted_before_the_answer(client, admin, monkeypatch):
+    job_id, cancel = await enqueued(client, admin), action_routes.cancel_job
+
+    async def cancel_and_delete(*args, **options):
+        await cancel(*args, **options)
+        await client.delete(f"/api/jobs/{job_id}", headers=admin)
+
+    monkeypatch.setattr(action_routes, "cancel_job", cancel_and_delete)
+
+    answer = await client.post(f"/api/jobs/{job_id}/cancel", headers=admin)
+
+    assert answer.status_code == 200
+    assert (answer.json()["id"], answer.json()["status"]) == (job_id, "gone")
 
 
 async def test_a_running_job_is_asked_to_stop(client: Client, admin: dict[str, str], store: Store) -> None:

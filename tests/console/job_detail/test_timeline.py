@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import retry_job
+from leaseforge.core.transitions.job_actions import DeleteOptions, delete_job, retry_job
 from leaseforge.core.transitions.steps import review_signal_call, signal_job
 from leaseforge.core.transitions.worker import Outcome, log_call
 from leaseforge.features.search.family import FamilyMember
@@ -127,6 +127,13 @@ async def test_children_stand_once_under_their_step_and_lead_to_the_retry_of_the
     assert (places, page.text.count(f"/jobs/{dead}")) == (sorted(places), 1)
     assert "Retry with its parent…" in child_page.text
     assert f'href="/console/jobs/{parent}/retry"' in child_page.text
+
+
+async def test_an_erased_child_keeps_its_row_with_its_error(operator, queue):
+    parent, dead = fail_by_child(queue)
+    queue.run(delete_job(dead, options=DeleteOptions(erase=True)))
+
+    assert "Child 2 of 2 OSError: no paper" in await operator.text(f"/console/jobs/{parent}")
 
 
 async def test_a_child_that_was_retried_by_itself_counts_as_completed(operator, queue):

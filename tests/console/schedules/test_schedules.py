@@ -33,6 +33,15 @@ async def test_schedule_is_previewed_created_once_and_deleted(operator: Visitor,
     assert (await store.run(list_schedules())).total == 0
 
 
+async def test_run_now_says_that_the_previous_job_is_in_the_way(operator: Visitor) -> None:
+    await operator.submit(NEW, **FORM | {"overlap": "skip"})
+
+    first, second = [await operator.submit(PAGE, f"{PAGE}/run?queue=mail") for _ in range(2)]
+
+    assert "Enqueued a run of mail/digest" in first.text
+    assert "mail/digest did not run: its previous job has not finished" in second.text
+
+
 async def test_form_warns_about_a_step_that_is_no_interval_and_saves_it(operator: Visitor) -> None:
     form = FORM | {"cron": "*/90 * * * *"}
     await operator.get(NEW)

@@ -109,6 +109,17 @@ def test_a_slow_reader_of_a_socket_counts_as_progress(system: str) -> None:
     assert (child.returncode, received.count(b'"line"')) == (0, 1000)
 
 
+@pytest.mark.parametrize("run", ["only blocking writes"], indirect=True)
+def test_a_process_that_gets_no_thread_still_logs(run: Run) -> None:
+    child = run("""
+        from unittest.mock import Mock
+        threading.Thread.start = Mock(side_effect=RuntimeError("can't start new thread"))
+        log_many(20)
+    """)
+
+    assert child.communicate(timeout=30)[0].count(b'"line"') == 20
+
+
 def test_a_late_thread_is_no_stall(run: Run) -> None:
     child = run("output.STALL_S = 0; log_many(20, size=10)")
 

@@ -34,6 +34,9 @@ async def test_calls_that_hang_get_more_connections_which_close_afterwards(redis
             hanging = [asyncio.create_task(store.run(check_idle_call("mail"))) for _ in range(2)]
             await eventually(lambda: proxy.held == 2)
             proxy.holds = never
+            cancelled_while_waiting = asyncio.create_task(store.run(check_idle_call("mail")))
+            await asyncio.sleep(0)
+            cancelled_while_waiting.cancel()
 
             await asyncio.gather(*(store.run(check_idle_call("mail")) for _ in range(10)))
             assert count_connections() > 2

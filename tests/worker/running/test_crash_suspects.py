@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from dataclasses import dataclass
 
 import pytest
 
@@ -119,3 +120,24 @@ async def test_a_suspect_that_expires_before_its_start_never_runs(store, redis_u
 
     async with a_worker(redis_url, short):
         assert ((await ended(store, job_id)).reason, started) == ("expired", [])
+
+
+@pytest.mark.parametrize("error", [MemoryError, SystemExit])
+async def test_a_payload_class_that_raises_fails_a_suspect_like_any_job(store, redis_url, suspects, error) -> None:
+    @dataclass
+    class Order:
+        def __post_init__(self):
+            raise error
+
+    @task
+    def ship(ctx, order: Order) -> None:
+        started.append("ship")
+
+    ids = await suspects("ship") + await enqueue(store, *many("ship", 1, {}, max_attempts=1))
+    await suspects("short")
+
+    async with a_worker(redis_url, ship, short):
+        assert await all_ended(store, 3) == {"dead": 2, "completed": 1}
+
+    assert [(await the_job(store, job_id)).error.kind for job_id in ids] == [error.__name__] * 2
+    assert started == ["short"]

@@ -1,6 +1,5 @@
 """Leaseforge with default settings. The worker runs as in `leaseforge worker`."""
 
-import gc
 import logging
 import sys
 from collections.abc import AsyncIterator
@@ -82,7 +81,6 @@ def _work(command: Command) -> None:
         metrics_address="off",
         log_level="error",
     )
-    gc.freeze()  # as the command does
     run_worker(settings, Registry([_succeed, _fail, _steps, _async_steps], app=App(lifespan=_without_logs)))
 
 

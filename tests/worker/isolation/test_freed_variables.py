@@ -31,19 +31,16 @@ class Model:
 
 model = Model()
 
+@task(isolate=True)
 def drop_model() -> bool:
     global model
     reference, model = weakref.ref(model), None
     gc.collect()
     return reference() is None
 
-@task(isolate=True)
-def drop_in_child() -> bool:
-    return drop_model()
-
 @task
-def drop_in_thread() -> bool:
-    return drop_model()
+def is_model_scanned() -> bool:
+    return any(each is model for each in gc.get_objects())
 
 @task(isolate=True)
 def count() -> list[int]:
@@ -96,11 +93,15 @@ def _worker(processes, redis_url, tmp_path):
 
 
 @pytest.mark.usefixtures("_worker")
-def test_task_can_free_an_object_that_its_module_has_loaded(redis_url):
+def test_isolated_task_can_free_an_object_that_its_module_has_loaded(redis_url):
     with Client(redis_url) as client:
-        jobs = [client.enqueue(name) for name in ("drop_in_child", "drop_in_thread")]
+        assert client.result(client.enqueue("drop_model"), timeout=60) is True
 
-        assert [client.result(job, timeout=60) for job in jobs] == [True, True]
+
+@pytest.mark.usefixtures("_worker")
+def test_worker_does_not_pause_its_jobs_to_scan_what_modules_have_loaded(redis_url):
+    with Client(redis_url) as client:
+        assert client.result(client.enqueue("is_model_scanned"), timeout=60) is False
 
 
 @pytest.mark.usefixtures("_worker")

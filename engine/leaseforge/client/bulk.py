@@ -6,10 +6,11 @@ import uuid
 
 from leaseforge.client.plans import check_timeout
 from leaseforge.client.results import FIRST_PAUSE_S, LONGEST_PAUSE_S
+from leaseforge.core.transitions.acknowledged import AcknowledgedJobs
 from leaseforge.features.bulk import actions
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.jobs import Seconds
+from leaseforge.model.jobs import JobState, Seconds
 from leaseforge.model.query import parse_query
 from leaseforge.store.call import Pause, Plan
 
@@ -68,10 +69,13 @@ def read(operation: BulkOperation | str) -> Plan[BulkOperation]:
     return actions.get_operation(_id_of(operation))
 
 
-def run(operation: BulkOperation | str) -> Plan[BulkOperation]:
+def run(operation: BulkOperation | str, acknowledged: AcknowledgedJobs) -> Plan[BulkOperation]:
     """Runs an operation. Passes its reason on, so that the audit trail has it."""
     current = yield from read(operation)
-    return (yield from actions.run_operation(current.id, user=USER, reason=current.order.reason))
+    order = current.order
+    if order.action is BulkAction.DELETE and set(order.states) - {JobState.COMPLETED, JobState.DEAD}:
+        acknowledged.forget_queues(*order.query.values("queue"))
+    return (yield from actions.run_operation(current.id, user=USER, reason=order.reason))
 
 
 def pause(operation: BulkOperation | str) -> Plan[BulkOperation]:

@@ -53,6 +53,7 @@ def _find_old_plan(client: Any, name: str, first: Any, arguments: dict[str, Any]
         job_id, queue = plans.id_and_queue(first)
         return _ACTIONS[name](job_id, queue=queue, **arguments)
     if name == "delete" and "only" in arguments:
+        client._acknowledged.forget_job(plans.id_and_queue(first)[0])
         return _delete(first, **arguments)
     if name in ("pause", "resume") and not arguments:  # only the result differs, and today's callers expect none
         return queue_actions.pause_queue(first) if name == "pause" else queue_actions.resume_queue(first)

@@ -1,6 +1,8 @@
 """A repeated call runs no job twice, although a nearly full Redis has removed the jobs that completed in between."""
 
 import asyncio
+import copy
+import pickle
 from contextlib import contextmanager
 from dataclasses import replace
 
@@ -23,6 +25,7 @@ from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model import limits
 from tests.engine.test_memory_full import full_server  # noqa: F401
 from tests.engine.test_memory_short import queue  # noqa: F401
+from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue, settlement
 from tests.support.memory import fill_to, sweep_all
 
@@ -125,6 +128,61 @@ def test_jobs_that_the_client_does_not_remember_are_stored_again_after_a_loss(li
     client.enqueue_many(jobs)
 
     assert line.ready() == [job.id for job in jobs]
+
+
+@pytest.mark.parametrize("how", ["purge", "delete", "bulk"])
+def test_jobs_that_the_program_has_deleted_are_stored_again(line, client, how):
+    jobs = make_jobs()
+    with filling_halfway(line):
+        client.enqueue_many(jobs)
+    if how == "purge":
+        client.purge("line")
+    elif how == "delete":
+        assert all(map(client.delete, line.ready()))
+    else:
+        runner = Runner(line)
+        runner.finish(client.run_bulk(runner.collect(runner.create("delete", state="ready"))))
+    assert line.ready() == []
+
+    client.enqueue_many(jobs)
+
+    assert line.ready() == [job.id for job in jobs]
+
+
+@pytest.mark.parametrize("how", ["purge", "delete"])
+async def test_jobs_that_an_async_client_has_deleted_are_stored_again(line, how):
+    jobs = make_jobs()
+    async with AsyncClient(line.url) as client:
+        with filling_halfway(line):
+            await client.enqueue_many(jobs)
+        assert await (client.purge("line") if how == "purge" else client.delete(jobs[0].id))
+
+        await client.enqueue_many(jobs)
+
+    assert len(line.ready()) == len(jobs)
+
+
+def test_jobs_stay_remembered_if_the_program_deletes_others_to_make_room(line, client):
+    jobs, runner = make_jobs(), Runner(line)
+    line.kill(line.add())
+    with filling_halfway(line):
+        client.enqueue_many(jobs)
+    ran = run_and_remove(line)
+    client.purge("loads-the-scripts")
+    client.delete(line.add())
+    runner.finish(client.run_bulk(runner.collect(runner.create("delete", state="dead"))))
+
+    client.enqueue_many(jobs)
+
+    assert ran + line.ready() == [job.id for job in jobs]
+
+
+@pytest.mark.parametrize("duplicate", [copy.deepcopy, lambda client: pickle.loads(pickle.dumps(client))])
+async def test_an_unused_async_client_can_be_copied(line, duplicate):
+    async with duplicate(AsyncClient(line.url)) as client:
+        [job] = await client.enqueue_many(make_jobs(1))
+
+    assert line.ready() == [job.id]
 
 
 def test_another_error_makes_the_client_remember_nothing(line, client, monkeypatch):

@@ -6,9 +6,9 @@ Redis recognizes a repeated job by its id. But a full Redis soon removes complet
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 from leaseforge.core.transitions.enqueue import MakeCall, enqueue_call, enqueue_jobs
 from leaseforge.model.errors import StoreFull
@@ -21,8 +21,12 @@ MAX_JOBS = 1_000_000
 MAX_STREAMED_JOBS = 100_000
 """A call that enqueues in parts notes no further parts after this many jobs, because its input may be endless."""
 
-_Key = tuple[str, str, Durability]
-"""Queue, id and durability of a job. A repeat that asks for more durability must reach Redis."""
+
+class _Key(NamedTuple):
+    queue: str
+    id: str
+    durability: Durability
+    """A repeat that asks for more durability must reach Redis."""
 
 
 class _Entry(NamedTuple):
@@ -35,7 +39,12 @@ class AcknowledgedJobs:
 
     def __init__(self) -> None:
         self._entries: OrderedDict[_Key, _Entry] = OrderedDict()
+        self._queues: set[str] = set()
         self._lock = threading.Lock()
+
+    def __reduce__(self) -> tuple[type[Self], tuple[()]]:
+        """Programs copy and pickle unused clients, which a lock does not allow. A copy remembers nothing."""
+        return type(self), ()
 
     @contextmanager
     def track_call(self) -> Iterator["TrackedCall"]:
@@ -65,17 +74,28 @@ class AcknowledgedJobs:
             if entry and job.idempotency_key is None
         }
 
+    def forget_job(self, job_id: str) -> None:
+        """The program deletes this job, so a repeat must store it again."""
+        self._forget(_Key(queue, job_id, durability) for queue in self._queues.copy() for durability in Durability)
+
+    def forget_queues(self, *queues: str) -> None:
+        """The program deletes unknown waiting jobs of these queues, or of any if none is named."""
+        with self._lock:
+            keys = [key for key in self._entries if not queues or key.queue in queues]
+        self._forget(keys)
+
     def _remember(self, stored_ids: dict[_Key, str]) -> None:
         with self._lock:
             expires_at = time.monotonic() + REMEMBER_S
             for key, stored_id in stored_ids.items():
                 self._entries[key] = _Entry(stored_id, expires_at)
                 self._entries.move_to_end(key)
+                self._queues.add(key.queue)
             self._drop_oldest()
 
-    def _forget(self, stored_ids: dict[_Key, str]) -> None:
+    def _forget(self, keys: Iterable[_Key]) -> None:
         with self._lock:
-            for key in stored_ids:
+            for key in keys:
                 self._entries.pop(key, None)
 
     def _drop_oldest(self) -> None:
@@ -112,4 +132,4 @@ class TrackedCall:
 
 
 def _key(job: NewJob) -> _Key:
-    return job.queue, job.id, job.durability
+    return _Key(job.queue, job.id, job.durability)

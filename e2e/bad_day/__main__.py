@@ -8,17 +8,18 @@ import shutil
 import signal
 import sys
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 
 import asyncpg
 import click
+import redis
 
-from e2e.bad_day.installation import Installation, stop
-from e2e.bad_day.ledger import read_notes
-from e2e.bad_day.report import Timeline, count_faults
-from e2e.bad_day.tasks import QUEUES
+from e2e.bad_day.installation import FOLDER, SLOTS, WORKER_QUEUES, Installation, distant_urls, stop
+from e2e.bad_day.ledger import Note, read_notes
+from e2e.bad_day.report import Timeline, count_faults, report_busy_slots
+from e2e.bad_day.tasks import DOCUMENT, QUEUES
 from e2e.webdriver import running_webkit
-from leaseforge import Client, JobState
+from leaseforge import Client, JobNotFound, JobState
 from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.features.journal.lag import read_journal_lag
 from leaseforge.features.journal.migrate import migrate
@@ -26,14 +27,13 @@ from tests.engine.features.journal.postgres import PostgresServer
 from tests.releases.add import checkout
 from tests.support import eventually_sync, free_port, reset_ignored_signals
 from tests.support.audit import audit_all
-from tests.support.leaseforge_processes import ADMIN, PASSWORD, ROOT
+from tests.support.leaseforge_processes import ADMIN, PASSWORD
 from tests.support.processes import ProcessGroup
 from tests.support.provider import serving
 from tests.support.raw_client import raw_client
 from tests.support.secure_redis import take_refusals
 from tests.support.servers import running_shipped_redis
 
-FOLDER = ROOT / "build" / "bad-day"
 UNFINISHED = (JobState.SCHEDULED, JobState.READY, JobState.RUNNING, JobState.RETRYING)
 
 
@@ -47,13 +47,19 @@ class Day:
         self.memory: list[tuple[int, float]] = []
         """The failures so far, and the share of `maxmemory` in use."""
         self.fewest_ready = sys.maxsize
+        self.events = [(time.time(), "the start")]
+        self.refusals: list[tuple[str, str]] = []
 
     def run(self, provider_port: int, old_path: str) -> None:
         with serving(provider_port):
             self.wait_until(5, "upgrade")
             self.site.deploy("")
             self.timeline.upgraded_at = time.time()
+            self.wait_until(8, "Redis crashes and restarts")
+            self.restart_redis()
             self.wait_until(10, "the provider goes down")
+        self.wait_until(14, "a worker's log reader stalls")
+        self.site.log_reader.signal(signal.SIGSTOP)
         self.wait_until(18, "flood")
         assert self.site.start_producer(str(round(20_000 * self.scale))).wait(within_s=120) == 0
         self.wait_until(20, "kill a worker with strict order")
@@ -64,6 +70,9 @@ class Day:
             retry_all(self.site.server.url)
             self.wait_until(35, "kill a worker with weights")
             self.kill_worker(1)
+            self.wait_until(45, "the log reader returns")
+            self.site.log_reader.signal(signal.SIGCONT)
+            self.site.log_reader.wait_for_output("log_lines_dropped")
             self.wait_until(52, "rollback")
             self.timeline.rollback_at = time.time()
             self.site.deploy(old_path)
@@ -82,6 +91,31 @@ class Day:
             self.fewest_ready = min(self.fewest_ready, self.client.queue("reports").counts[JobState.READY])
         dead = self.client.queue("billing").counts[JobState.DEAD]
         print(f"minute {minute}: {event} (Redis at {self.memory[-1][1]:.0%}, {dead:,} dead jobs)", flush=True)
+        self.events.append((time.time(), event))
+
+    def restart_redis(self) -> None:
+        """The report allows no extra wait for it. So Redis first compacts its append-only file, to load it quickly."""
+
+        def is_rewritten() -> bool:
+            return not self.raw.info("persistence")["aof_rewrite_in_progress"]
+
+        def is_back() -> bool:
+            with suppress(redis.ConnectionError):
+                return self.raw.ping() and self.raw.info("server")["run_id"] != before["run_id"]
+            return False
+
+        before = self.raw.info()
+        self.raw.acl_save()
+        with suppress(redis.ResponseError):  # Redis has just begun a rewrite itself
+            self.raw.bgrewriteaof()
+        eventually_sync(is_rewritten, within_s=120)
+        self.refusals += take_refusals()
+        crashed_at = time.monotonic()
+        with suppress(redis.ConnectionError):
+            self.raw.execute_command("DEBUG", "CRASH-AND-RECOVER")
+        eventually_sync(is_back, within_s=120)
+        self.raw.config_set("maxmemory", before["maxmemory"])
+        print(f"Redis was away for {time.monotonic() - crashed_at:.1f} s")
 
     def kill_worker(self, number: int) -> None:
         self.site.workers[number].signal(signal.SIGKILL)
@@ -119,6 +153,16 @@ def retry_all(server_url: str) -> None:
         window.find("//*[@id='operation']//h1")
 
 
+def count_lost_results(client: Client, notes: list[Note]) -> int:
+    ids = {note.what.removeprefix("result ") for note in notes if note.what.startswith("result ")}
+    found = 0
+    for job_id in ids:
+        with suppress(JobNotFound):
+            found += client.result(job_id, timeout=60) == DOCUMENT
+    print(f"{len(ids):,} results under keep_result")
+    return len(ids) - found
+
+
 async def count_completed_rows(dsn: str) -> int:
     connection = await asyncpg.connect(dsn)
     try:
@@ -145,7 +189,8 @@ def main(release: str, minutes: int) -> None:
         asyncio.run(migrate(dsn))
         client.run(enable_journal(max_entries=1_000_000, when_full="refuse"))
         env = {"PYTHONPATH": old_path, "LEDGER": str(ledger), "PROVIDER": f"http://127.0.0.1:{port}"}
-        day = Day(Installation(stack.enter_context(ProcessGroup(FOLDER)), url, dsn, env), client, raw, minutes / 60)
+        urls = stack.enter_context(distant_urls(url))
+        day = Day(Installation(stack.enter_context(ProcessGroup(FOLDER)), urls, dsn, env), client, raw, minutes / 60)
 
         day.run(port, old_path)
 
@@ -153,13 +198,16 @@ def main(release: str, minutes: int) -> None:
         completed = sum(client.queue(queue).totals["completed"] for queue in QUEUES)
         print(day.timeline)
         print(f"{completed:,} jobs completed; at least {day.fewest_ready:,} were ready at all times")
-        faults = count_faults(read_notes(ledger), day.timeline) | {
+        notes = read_notes(ledger)
+        faults = count_faults(notes, day.timeline) | {
+            "kept results that are gone": count_lost_results(client, notes),
             "completed jobs that the journal lacks": completed - asyncio.run(count_completed_rows(dsn)),
             "dead jobs": sum(client.queue(queue).counts[JobState.DEAD] for queue in QUEUES),
-            "commands that Redis refused": len(take_refusals()),
+            "commands that Redis refused": len(day.refusals + take_refusals()),
             "backlogs that ran out": int(day.fewest_ready == 0),
         }
         print(*(f"{count} {name}" for name, count in faults.items()), sep="\n")
+        report_busy_slots(notes, day.events, SLOTS * len(WORKER_QUEUES))
         day.print_memory()
         for queue in QUEUES:
             audit_all(raw, queue)

@@ -16,7 +16,7 @@ class JobName(NamedTuple):
 
 
 class Note(NamedTuple):
-    """One event of a job, such as `enqueued`, `start`, `effect`, `end`, `step NAME` or `stored NAME`."""
+    """One event of a job, such as `enqueued`, `start`, `effect`, `end`, `step NAME`, `stored NAME` or `result ID`."""
 
     at: float
     pid: int

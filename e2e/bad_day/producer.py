@@ -34,6 +34,7 @@ def enqueue_mix(client: Client, second: int) -> None:
     enqueue(client, tasks.charge, "billing", 25, key=f"shop {second % 5}")
     enqueue(client, tasks.checkout, "billing", key="checkouts")
     enqueue(client, tasks.payout, "billing", key=f"seller {second % 3}", ordered=True)
+    enqueue(client, tasks.render, "reports", 2, key="documents")
     if client.queue("reports").counts[JobState.READY] < BACKLOG:
         enqueue(client, tasks.backlog, "reports", 500, key="backlog")
 

@@ -1,11 +1,11 @@
-"""Counts the effects in the ledger and measures the waits."""
+"""Counts the effects in the ledger and measures the waits and the busy slots."""
 
 import math
 from bisect import bisect
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from itertools import chain
+from itertools import chain, pairwise
 
 from e2e.bad_day.ledger import JobName, Note
 from e2e.bad_day.tasks import KEY_LIMIT, MAX_RETRY_DELAY_S, SCHEDULE_EVERY_S, SLEEP_S
@@ -164,3 +164,17 @@ def report_waits(notes: list[Note], timeline: Timeline) -> int:
         cells = " | ".join(f"{row[column]:.2f}" for column in ("old", "wait", "stall", "kill"))
         print(f"| {kind} in {queue} | {cells} |")
     return too_long
+
+
+def report_busy_slots(notes: list[Note], events: list[tuple[float, str]], slots: int) -> None:
+    """Prints the share of the slots in which a task ran, from each event to the next."""
+    started, attempts = {}, []
+    for note in notes:
+        if note.what == "start":
+            started[note.pid, note.job] = note.at
+        elif note.what == "end":
+            attempts.append((started[note.pid, note.job], note.at))
+    print("\n| after | busy slots |\n|---|---|")
+    for (since, event), (until, _) in pairwise(events):
+        busy_s = sum(max(0, min(end, until) - max(start, since)) for start, end in attempts)
+        print(f"| {event} | {busy_s / (until - since) / slots:.1%} |")

@@ -18,6 +18,7 @@ KEY_LIMIT = 2
 MAX_RETRY_DELAY_S = 5
 SLEEP_S = 1
 SCHEDULE_EVERY_S = 10
+DOCUMENT = "x" * 10_000
 
 sys.addaudithook(refuse_other_hosts)
 session = requests.Session()
@@ -80,6 +81,13 @@ def ordered(job: JobName) -> None:
         time.sleep(0.02)
         if job.number // 1000 % 20 == 0 and current_context().attempt == 1:
             raise TimeoutError("the database was slow")
+
+
+@task(name="render", keep_result=86_400)
+def render(job: JobName) -> str:
+    with attempt(job):
+        write_note(f"result {current_context().job.id}", job)
+        return DOCUMENT
 
 
 @task(name="child")

@@ -1,11 +1,12 @@
 """Slots stay busy, order and limits hold, and a fleet does no work twice: at any distance, with any traffic."""
 
 import asyncio
+import statistics
 
 import pytest
 
 from tests.simulation.checks import broken, measure
-from tests.simulation.scenarios import MIXED, Queue, Scenario, create_fleet, draw_scenario, simulate
+from tests.simulation.scenarios import MIXED, Producer, Queue, Scenario, create_fleet, draw_scenario, simulate
 from tests.support.raw_client import raw_client
 
 pytestmark = pytest.mark.one_server
@@ -54,6 +55,22 @@ def test_distance_does_not_lower_a_rate_without_a_burst(redis_url):
     scenario = Scenario(30, 1, 16, (Queue("a", "backlog", 0.29, "rate"),), duration_s=10)
 
     assert measure(redis_url, scenario)["limit reached"] > 0.9
+
+
+def test_tasks_of_equal_length_leave_an_urgent_job_a_slot_soon(redis_url):
+    scenario = Scenario(5, 1, 16, (*TRICKLES, Queue("c", "backlog", 0.1)))
+
+    async def main(fleet):
+        fleet.enqueue("c", [0.1] * 800)
+        for queue in TRICKLES:
+            fleet.start(Producer(fleet, scenario, queue).run())
+        fleet.start_workers()
+        await asyncio.sleep(5)
+
+    urgent = create_fleet(redis_url, scenario).run(main).started("a")[200:]  # the first claim fills all slots at once
+
+    round_trips = [(job.started_at - job.enqueued_at) / scenario.round_trip_s for job in urgent]
+    assert statistics.median(round_trips) < 5
 
 
 def test_same_seed_gives_the_same_run(redis_url):

@@ -78,6 +78,9 @@ class Slots:
         self._prefetch = Prefetch(selection)
         self._taken: dict[str, int] = {}
         """The jobs of each queue that run, wait for a slot or are reserved."""
+        self._urgent_queue = selection.names[0] if selection.is_strict else None
+        self._urgent_at = -math.inf
+        """When that queue last had a job."""
         self._waiting: deque[ClaimedJob] = deque()
         self._to_renew: dict[ClaimedJob, None] = {}
         self._stall_timer: asyncio.TimerHandle | None = None
@@ -131,7 +134,7 @@ class Slots:
 
     def reserve(self, queue: str) -> int:
         """Returns how many jobs this queue may claim now. Reserves room until `admit` or `cancel_reservation`."""
-        count = min(self._room(queue), self.batch_size)
+        count = self._stagger(queue, min(self._room(queue), self.batch_size))
         self.reserved += count
         self._count_taken(queue, count)
         self._chooser.note_call(queue, count)
@@ -161,6 +164,8 @@ class Slots:
         now = self._clock()
         for job in jobs:
             job.waiting_since = now
+        if jobs and queue == self._urgent_queue:
+            self._urgent_at = now
         self._waiting.extend(jobs)
         # Jobs claimed ahead count as running. They must leave room for the free slots of other workers.
         most_ahead = None if spare is None else max(0, (spare + self.buffered) // 2 - self.count)
@@ -323,6 +328,19 @@ class Slots:
             to_start = min(to_start, self.starts_left - self.buffered - self.reserved)
         to_settle = self.count + 4 * self.batch_size - len(self._claimed_jobs) - self.reserved
         return max(0, min(to_start, to_settle))
+
+    def _stagger(self, queue: str, jobs: int) -> int:
+        """Halves the claim of a later queue while urgent jobs arrive, unless it would then fall behind its slots.
+
+        Jobs that start together also end together, and an urgent job finds no free slot in between.
+        """
+        if queue == self._urgent_queue or self.round_trip_s <= _NEARBY_S:
+            return jobs
+        handler_s = self._prefetch.handler_s(queue)
+        if self._clock() - self._urgent_at >= handler_s:
+            return jobs
+        ending_in_a_round_trip = self.count * self.round_trip_s / handler_s
+        return min(jobs, max(2, math.ceil(jobs / 2), round(2 * ending_in_a_round_trip)))
 
     def _has_room_for_claim(self, queue: str) -> bool:
         """A backlog waits until half of the jobs claimed ahead have started, so that its claims are large."""

@@ -161,7 +161,6 @@ class StandardOutput:
         self.describe_drops: Callable[[int], str] = lambda lines: f"{log_events.LOG_LINES_DROPPED} lines={lines}"
         self._stream: io.TextIOWrapper | None = None
         self._encoding = "utf-8"
-        self._is_file = False
         self._pipe: int | None = None
         self._reset()
         # Otherwise a fork could inherit a locked stream, and hang at its first `print`.
@@ -179,13 +178,13 @@ class StandardOutput:
         """Writes to the descriptor of `sys.stdout` from now on, because a blocked `print` holds the stream's lock.
 
         An object that stands in for the stream gets the lines instead, and can block.
+        A file has no reader that could stall, so it keeps its stream and the buffer of `print`.
         """
         stream = sys.stdout
         if type(stream) is not io.TextIOWrapper:
             return
         with self._lock, suppress(OSError, ValueError):  # it is closed, or has no descriptor
-            if stream.fileno() == _STDOUT:
-                self._is_file = stat.S_ISREG(os.fstat(_STDOUT).st_mode)
+            if stream.fileno() == _STDOUT and not stat.S_ISREG(os.fstat(_STDOUT).st_mode):
                 stream.reconfigure(line_buffering=True)  # keeps the lines of `print` in order with ours
                 self._stream, self._encoding = stream, stream.encoding
 
@@ -202,10 +201,7 @@ class StandardOutput:
             if self._blocking.pending is not None and not self._blocking.admit_line():
                 return
             data = self._encode(line)
-            if self._is_file:
-                with suppress(OSError):  # the disk is full
-                    os.write(_STDOUT, data)
-            elif rest := data[self._write_at_once(data) :]:
+            if rest := data[self._write_at_once(data) :]:
                 self._blocking.write(rest)
 
     def _write_at_once(self, data: bytes) -> int:

@@ -149,6 +149,16 @@ def test_a_pipe_with_room_needs_no_thread(run: Run) -> None:
     assert child.communicate(timeout=30)[0].count(b'"line"') == 6
 
 
+def test_prints_to_a_file_stay_buffered_until_the_next_line(tmp_path) -> None:
+    code = "print('first'); log.info('second', size_before=os.fstat(1).st_size)"
+    with (tmp_path / "log").open("w") as file:
+        env = os.environ | {"PYTHONUNBUFFERED": ""}
+        subprocess.run([sys.executable, "-c", START + code], stdout=file, env=env, check=True)
+
+    first, second = (tmp_path / "log").read_text().splitlines()
+    assert (first, json.loads(second)["size_before"]) == ("first", 0)
+
+
 def test_lines_follow_a_redirected_descriptor(run: Run) -> None:
     child = run("log_many(2); os.dup2(2, 1); log_many(3)")
 

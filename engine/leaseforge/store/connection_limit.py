@@ -9,6 +9,8 @@ PATIENCE_S = 0.5
 class ConnectionLimit:
     """Lets `usual` calls run at once. Each call that has waited for half a second adds a connection, up to `most`.
 
+    A waiting call also adds one if most connections were in use for that long, as with many busy queues at a distance.
+
     Connections stay open, and small Redis plans allow few. So as soon as no call runs, `close_idle` closes them and the
     usual limit applies again.
     """
@@ -20,9 +22,17 @@ class ConnectionLimit:
         self._free = asyncio.Semaphore(usual)
         self._calls = 0
         """Calls that run or wait."""
+        self._had_room_at = 0.0
 
     async def __aenter__(self) -> None:
-        timer = asyncio.get_running_loop().call_later(PATIENCE_S, self._grow) if self._free.locked() else None
+        loop, timer = asyncio.get_running_loop(), None
+        if self._free.locked():
+            timer = loop.call_later(PATIENCE_S, self._grow)
+            if loop.time() - self._had_room_at > PATIENCE_S:
+                self._had_room_at = loop.time()
+                self._grow()
+        elif self._calls <= self._size / 2:
+            self._had_room_at = loop.time()
         self._calls += 1
         try:
             await self._free.acquire()
@@ -47,6 +57,7 @@ class ConnectionLimit:
     async def _shrink(self) -> None:
         """New calls wait meanwhile, or they could take a connection that is being closed."""
         self._size, self._free = self._usual, asyncio.Semaphore(0)
+        self._had_room_at = asyncio.get_running_loop().time()
         try:
             await self._close_idle()
         finally:

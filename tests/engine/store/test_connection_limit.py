@@ -9,6 +9,7 @@ from leaseforge.core.transitions.worker import check_idle_call
 from leaseforge.model.validation import new_job
 from leaseforge.store import connection_limit
 from leaseforge.store.async_store import connect
+from tests.simulation.virtual import VirtualLoop
 from tests.support.proxy import calls_of, never, proxied
 from tests.support.raw_client import raw_client
 from tests.support.waiting import eventually
@@ -46,6 +47,27 @@ async def test_calls_that_hang_get_more_connections_which_close_afterwards(redis
 
             await eventually(lambda: count_connections() == 0)
             assert await store.run(check_idle_call("mail")) is False
+
+
+@pytest.mark.parametrize(("calls_in_a_row", "connections"), [(10, 4), (2000, 20)], ids=["burst", "lasting"])
+def test_only_a_lasting_shortage_adds_connections_for_quick_calls(calls_in_a_row, connections):
+    limit, running, sizes = connection_limit.ConnectionLimit(4, 64, lambda: asyncio.sleep(0)), set(), set()
+
+    async def call_repeatedly(caller):
+        for _ in range(calls_in_a_row):
+            async with limit:
+                running.add(caller)
+                sizes.add(len(running))
+                await asyncio.sleep(0.005)
+                running.remove(caller)
+
+    async def main():
+        await asyncio.gather(*map(call_repeatedly, range(20)))
+
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        runner.run(main())
+
+    assert max(sizes) == connections
 
 
 async def test_worker_of_many_queues_keeps_few_connections_after_an_outage(store, redis_url, count_connections):

@@ -47,8 +47,10 @@ IDLE_S = 1.0
 BUSY_S = 0.25
 SLICE_S = 0.1
 """Time for one operation before the next one gets its turn."""
-SLICE_ROUND_TRIPS = 20
-"""A turn costs about four round trips. So a slice for a distant Redis is this long, up to `LONGEST_SLICE_S`."""
+TURN_ROUND_TRIPS = 4
+"""About the cost of a new turn. A shorter wait stays within the turn."""
+SLICE_ROUND_TRIPS = 5 * TURN_ROUND_TRIPS
+"""A slice for a distant Redis is this long, up to `LONGEST_SLICE_S`."""
 LONGEST_SLICE_S = LEADER_TTL_S / 4
 FAILURE_CHECK_S = 0.5
 DISCARD_AFTER_S = 3600.0
@@ -220,7 +222,7 @@ class BulkRunner:
                 return BUSY_S
             if await self._stop_if_failing(active, now):
                 return BUSY_S
-            if (wait_s := active.pace.wait_s(now)) > 4 * self._distance.seconds:  # or a new turn would take longer
+            if (wait_s := active.pace.wait_s(now)) > TURN_ROUND_TRIPS * self._distance.seconds:
                 await self._save_periodically(active, now)
                 return wait_s
             await asyncio.sleep(max(wait_s, active.throttle.wait_s(now)))

@@ -9,7 +9,7 @@ from collections.abc import Callable, Container, Sequence
 import structlog
 
 from leaseforge.core.transitions.worker import Outcome, Settlement
-from leaseforge.model.limits import MAX_FOLLOW_UPS
+from leaseforge.model.limits import MAX_FOLLOW_UPS, NEARBY_S
 from leaseforge.observability import log_events
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob
@@ -25,8 +25,6 @@ STALLED_S = 0.5
 """A job claimed ahead that waited this long for a slot is given back, so that another worker can run it."""
 _SHORT_ROUND_TRIPS = 16
 """A longer handler loses at most 6 % to one more round trip."""
-_NEARBY_S = 0.001
-"""This much of a round trip is work, not distance. Waiting for it lets one call settle more jobs."""
 _GROWTH = 1.01
 """The round trip grows by at most this factor with each claim. A busy Redis then does not count as a distant one."""
 _COMPLETE = Outcome.COMPLETE  # reading an Enum member is slow
@@ -123,7 +121,7 @@ class Slots:
 
     def has_short_jobs(self, queue: str) -> bool:
         """Returns whether the queue's handlers are so short that one more round trip would slow it noticeably."""
-        return self._prefetch.handler_s(queue) < _SHORT_ROUND_TRIPS * (self.round_trip_s - _NEARBY_S)
+        return self._prefetch.handler_s(queue) < _SHORT_ROUND_TRIPS * (self.round_trip_s - NEARBY_S)
 
     def has_room_for_second_claim(self, queue: str) -> bool:
         """Returns whether the queue may claim a full batch while its last claim is under way.
@@ -284,7 +282,10 @@ class Slots:
         """Lets other queues go on while a queue has too many unsettled bytes. Its next answer may end that."""
         for queue in self._unsettled_bytes.full_queues():
             self._chooser.note_failure(queue)
-            self._give_back([job for job in self.buffered_jobs if job.claim.queue == queue and self.remove(job)])
+            jobs = [job for job in self.buffered_jobs if job.claim.queue == queue]
+            for job in jobs:
+                self.remove(job)
+            self._give_back(jobs)
 
     def _free_slots(self) -> int:
         """Slots that no claimed or requested job will fill. Negative while jobs are claimed ahead."""
@@ -334,7 +335,7 @@ class Slots:
 
         Jobs that start together also end together, and an urgent job finds no free slot in between.
         """
-        if queue == self._urgent_queue or self.round_trip_s <= _NEARBY_S:
+        if queue == self._urgent_queue or self.round_trip_s <= NEARBY_S:
             return jobs
         handler_s = self._prefetch.handler_s(queue)
         if self._clock() - self._urgent_at >= handler_s:

@@ -5,6 +5,8 @@ Times are in seconds of a monotonic clock.
 
 from collections import deque
 
+from leaseforge.model.limits import NEARBY_S
+
 MAX_CHUNK = 50
 """Jobs in one call. The call takes about 2 ms, in which Redis handles no other command."""
 PAUSE_FACTOR = 2.0
@@ -20,8 +22,6 @@ MIN_OUTCOMES = 20
 """Outcomes that are needed before an operation can be stopped."""
 RECENT_OUTCOMES = 200
 """Number of outcomes after which older ones count half."""
-_NEARBY_S = 0.001
-"""This much of a round trip is work of the two processes, not distance."""
 _RECENT_ROUND_TRIPS = 1000
 """Enough to include an idle moment of Redis. Older ones expire, because a failover can change the distance."""
 
@@ -36,7 +36,7 @@ class Distance:
     def record_call(self, seconds: float) -> None:
         """Records the duration of a cheap call."""
         self._round_trips_s.append(seconds)
-        self.seconds = max(0.0, min(self._round_trips_s) - _NEARBY_S)
+        self.seconds = max(0.0, min(self._round_trips_s) - NEARBY_S)
 
 
 class RateLimiter:

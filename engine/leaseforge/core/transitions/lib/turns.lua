@@ -49,6 +49,7 @@ end
 
 -- Like `take_turn`, for a job that becomes ready again. `job` has the record's `priority`, `key` and `order`.
 -- The first job of a line takes the next turn. Its key's last turn belongs to the jobs that wait for it.
+-- So it counts its turns under a second name, which no key can have.
 local function take_turn_again(K, meta, id, seq, job)
   local is_first = job.key and job.order and is_ahead_of_line(id, job.key, job.order)
   return take_turn(K, meta, id, seq, job.priority, is_first and job.key .. '\n' or job.key)

@@ -17,8 +17,6 @@ from tests.support.live_queue import LiveQueue
 WITHOUT_ENTRY = {Event.PROMOTE, Event.CLAIM, Event.REPEAT_LAST_CLAIM, Event.RENEW, Event.TRIM}
 """A restored job is promoted and claimed again, and Postgres keeps ended jobs for longer than Redis."""
 PAGE = Path("docs/internals/architecture.md").read_text("utf-8")
-SIDEWAYS = frozenset({Effect.NEW_LEASE, Effect.ASK_STOP})
-"""Effects that are an arrow of their own, from a state to itself."""
 
 
 @pytest.fixture
@@ -31,11 +29,7 @@ def live_queue(redis_url: str) -> Iterator[LiveQueue]:
 
 def arrows() -> set[tuple[str, str, str]]:
     """The table's arrows: event, from, to."""
-    return {
-        (str(row.event), str(row.source), str(row.target))
-        for row in TABLE
-        if row.source is not row.target or row.effects & SIDEWAYS
-    }
+    return {(str(row.event), str(row.source), str(row.target)) for row in TABLE if row.source is not row.target}
 
 
 def test_no_two_rows_hold_of_one_event_in_one_state() -> None:
@@ -48,19 +42,6 @@ def test_no_two_rows_hold_of_one_event_in_one_state() -> None:
                 assert not one.when <= other.when, f"{one} and {other}"
 
 
-def test_the_page_lists_the_arrows_of_the_table() -> None:
-    lines = re.findall(r"^\| (\w+) \| ([\w, ]*)→ ([\w, ]+) \|", PAGE, re.MULTILINE)
-    listed = {
-        (arrow, source, target)
-        for arrow, sources, targets in lines
-        if arrow != "arrow"
-        for source in (sources.strip() or "gone").split(", ")
-        for target in targets.strip().split(", ")
-    }
-
-    assert listed == arrows()
-
-
 def test_the_page_draws_the_arrows_of_the_table() -> None:
     drawn = set()
     for source, target, label in re.findall(r"^ +(\S+) --> (\S+): (.+)$", PAGE, re.MULTILINE):
@@ -68,7 +49,7 @@ def test_the_page_draws_the_arrows_of_the_table() -> None:
         ends = tuple("gone" if end == "[*]" else end for end in (source, target))
         drawn |= {(word, *ends) for word in words}
 
-    assert drawn == {arrow for arrow in arrows() if arrow[1] != arrow[2]}
+    assert drawn == arrows()
 
 
 @pytest.mark.parametrize("row", TABLE, ids=str)

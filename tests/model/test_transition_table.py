@@ -11,7 +11,7 @@ from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.features.journal.changes import read_changes
 from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
 from tests.model.row_cases import RowCase
-from tests.model.transition_table import TABLE, Effect, Event, Row, State
+from tests.model.transition_table import TABLE, Event, Row, State
 from tests.support.live_queue import LiveQueue
 
 WITHOUT_ENTRY = {Event.PROMOTE, Event.CLAIM, Event.REPEAT_LAST_CLAIM, Event.RENEW, Event.TRIM}

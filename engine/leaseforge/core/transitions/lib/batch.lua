@@ -1,7 +1,8 @@
 -- Counts the members of batches. A batch is named `<queue>/<id>` after its `then` job; that queue is its home.
 --
 -- Each queue counts its members in `batch:<name>`. Other queues report their counts to the home queue, which adds them
--- to its own. See docs/internals/architecture.md.
+-- to its own. In a cluster, a script can write only one queue. Reports have a rising number, so they may be lost or
+-- repeated. A producer reports a new member before it gives up its own count, so a batch cannot end early.
 -- uses records, notify
 -- flush 1 after count_member: if batch_changes then flush_batches() end
 

@@ -1,4 +1,5 @@
 -- Ordered keys: the unfinished ordered jobs of a key form a line, and only the first may start.
+-- Only keeping the key's slot would let delays and priorities reorder jobs.
 --
 -- The field `order` is a job's number in the line: the time of its enqueue in us, so that it stays valid after a move or
 -- a restore from the journal. Earlier releases do not update the line, so a claim repairs it.

@@ -1,4 +1,5 @@
 -- Keys take turns: see docs/guides/fairness.md. A turn changes only the sequence with which a job enters `ready`.
+-- A new key joins the next turn and turns never go back, so neither new keys nor a returning job can starve others.
 --
 -- A held job that returns can take a new turn. Newer jobs of its key may then stand before it in `ready`. So the key
 -- lists its returned jobs, and a claim holds the newer ones.

@@ -160,6 +160,22 @@ def test_later_queue_in_strict_order_claims_few_slow_jobs_ahead(handler_s, claim
     assert rooms == [first, later]
 
 
+async def test_earlier_queue_claims_for_slots_that_a_later_one_will_soon_free() -> None:
+    clock = Clock()
+    slots = Slots(count=16, batch_size=200, selection=QueueSelection(("a", "b")), claimed_jobs=ClaimedJobs())
+    slots.add_queue("b", asyncio.Event())
+    job = claimed_job(clock, claimed(queue="b"))
+    job.started_at, job.ended_at = clock(), clock() + 0.0099
+    for _ in range(500):
+        slots.free(job)
+    assert slots.reserve("b") > 16
+    assert slots.reserve("b") == 0
+
+    slots.add_queue("a", asyncio.Event())
+
+    assert slots.reserve("a") > 0
+
+
 async def test_slow_settling_stops_claiming(harness: SlotsHarness) -> None:
     harness.prove_fast()
     for _ in range(4 * 10 + 2):

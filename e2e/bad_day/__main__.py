@@ -8,6 +8,7 @@ import shutil
 import signal
 import sys
 import time
+from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
 
 import asyncpg
@@ -67,7 +68,7 @@ class Day:
         self.wait_until(30, "the provider returns")
         with serving(provider_port):
             self.wait_until(33, "Retry all")
-            retry_all(self.site.server.url)
+            retry_all(self.site.server.url, self.wait_for_count)
             self.wait_until(35, "kill a worker with weights")
             self.kill_worker(1)
             self.wait_until(45, "the log reader returns")
@@ -85,13 +86,27 @@ class Day:
     def wait_until(self, minute: int, event: str) -> None:
         while time.monotonic() < self.started + minute * 60 * self.scale:
             time.sleep(1)
-            self.site.check_running()
-            memory, billing = self.raw.info("memory"), self.client.queue("billing")
-            self.memory.append((billing.totals.get("failed", 0), memory["used_memory"] / memory["maxmemory"]))
-            self.fewest_ready = min(self.fewest_ready, self.client.queue("reports").counts[JobState.READY])
+            self.sample()
         dead = self.client.queue("billing").counts[JobState.DEAD]
         print(f"minute {minute}: {event} (Redis at {self.memory[-1][1]:.0%}, {dead:,} dead jobs)", flush=True)
         self.events.append((time.time(), event))
+
+    def wait_for_count(self) -> None:
+        """A bulk operation slows down while Redis answers late. On a busy machine, its count takes minutes."""
+
+        def is_counted() -> bool:
+            self.sample()
+            return "bulk_ready" in self.site.server.process.output()
+
+        started = time.monotonic()
+        eventually_sync(is_counted, within_s=600, every_s=1)
+        print(f"Counting the dead jobs took {time.monotonic() - started:.0f} s")
+
+    def sample(self) -> None:
+        self.site.check_running()
+        memory, billing = self.raw.info("memory"), self.client.queue("billing")
+        self.memory.append((billing.totals.get("failed", 0), memory["used_memory"] / memory["maxmemory"]))
+        self.fewest_ready = min(self.fewest_ready, self.client.queue("reports").counts[JobState.READY])
 
     def restart_redis(self) -> None:
         """The report allows no extra wait for it. So Redis first compacts its append-only file, to load it quickly."""
@@ -135,7 +150,7 @@ class Day:
         print(f"{all_failures:,} failures would need {needed:.0%} of maxmemory; the peak was {peak:.1%}")
 
 
-def retry_all(server_url: str) -> None:
+def retry_all(server_url: str, wait_for_count: Callable[[], None]) -> None:
     """Signs in with WebKit, and retries all dead jobs with the mouse."""
     with running_webkit(FOLDER) as window:
         window.goto(f"{server_url}/console/login")
@@ -144,6 +159,7 @@ def retry_all(server_url: str) -> None:
         window.click("//form//button[normalize-space()='Sign in']")
         window.click("//*[@id='sidebar']//a[starts-with(normalize-space(), 'Dead letters')]")
         window.click("//button[normalize-space()='Retry all…']")
+        wait_for_count()
         choice, start = "//dialog[@open]//input[@value='all']", "//a[normalize-space()='Start…']"
         window.find(f"{choice} | {start}")
         if not window.evaluate("() => !!document.querySelector('dialog[open]')"):

@@ -17,8 +17,8 @@ from functools import cache
 
 from leaseforge.observability import log_events
 
-STALL_S = 2.0
-"""The reader counts as stalled if the output has no room for this long. Waiting longer would stop all work."""
+STALL_S = 1.5
+"""The reader counts as stalled if the output has no room for this long. The process and its jobs wait meanwhile."""
 _CHUNK_BYTES = 16_384
 """A longer line is written in parts, so that a slow reader shows progress."""
 _RETRY_S = 0.1

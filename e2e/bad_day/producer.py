@@ -47,6 +47,9 @@ def main() -> None:
         if sys.argv[1:]:
             for queue in ("billing", "reports") * (int(sys.argv[1]) // 1000):
                 enqueue(client, tasks.flood, queue, 500, key="flood", key_limit=tasks.KEY_LIMIT)
+                # Keys take turns, and the flood counts as ready. A shorter backlog would run out unnoticed.
+                if queue == "reports":
+                    enqueue(client, tasks.backlog, queue, 500, key="backlog")
             return
         started = time.monotonic()
         for second in itertools.count():

@@ -9,11 +9,16 @@ import time
 from typing import Any
 
 import hiredis
-from redis.exceptions import ResponseError
+from redis.exceptions import BusyLoadingError, ResponseError
 
 from leaseforge.store.connections import Client
 
 _RECENT_S = 0.05
+_SHORT_LOAD_S = 2.0
+"""Connections stay open this long while Redis loads its data. New TLS handshakes would prolong a quick restart.
+
+Later each try opens a new one, because a failover may have moved the address.
+"""
 
 
 class KeptConnections:
@@ -22,6 +27,7 @@ class KeptConnections:
     def __init__(self, client: Client) -> None:
         self._client = client
         self._idle: list[Any] = []
+        self._loading_since: float | None = None
 
     async def execute_command(self, *command: Any) -> Any:
         """Returns the unconverted reply."""
@@ -33,7 +39,7 @@ class KeptConnections:
             await pool.ensure_connection(connection)
             # Both calls disconnect when they are cancelled, so that no reply is left for the next caller.
             await connection.send_packed_command([hiredis.pack_command(command)], check_health=False)
-            return await connection.read_response()
+            return await self._read_reply(connection)
         finally:
             self._idle.append(connection)
 
@@ -41,6 +47,22 @@ class KeptConnections:
         """Returns the idle connections to the pool."""
         while self._idle:
             await self._client.connection_pool.release(self._idle.pop())
+
+    async def _read_reply(self, connection: Any) -> Any:
+        """redis-py would close the connection after each LOADING reply."""
+        try:
+            reply = await connection.read_response(disconnect_on_error=False)
+        except BusyLoadingError:
+            self._loading_since = self._loading_since or time.monotonic()
+            if time.monotonic() - self._loading_since > _SHORT_LOAD_S:
+                await connection.disconnect(nowait=True)
+            raise
+        except BaseException as error:
+            if not isinstance(error, ResponseError):
+                await connection.disconnect(nowait=True)
+            raise
+        self._loading_since = None
+        return reply
 
 
 class SyncKeptConnection:

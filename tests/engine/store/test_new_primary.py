@@ -1,7 +1,7 @@
 """The address of Redis moves to another server. The former primary stays up, with its connections open."""
 
 import asyncio
-from contextlib import ExitStack, aclosing, suppress
+from contextlib import ExitStack, aclosing, asynccontextmanager, suppress
 from types import SimpleNamespace
 
 import pytest
@@ -10,7 +10,7 @@ from leaseforge import AsyncClient, Client
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.model.errors import ReplicasUnavailable, StoreReadOnly, StoreUnavailable
 from leaseforge.model.validation import new_job
-from leaseforge.store import base_store, subscriptions
+from leaseforge.store import base_store, kept_connection, subscriptions
 from leaseforge.store.async_store import connect
 from tests.cluster.redis_cluster import running_node
 from tests.engine.store.any_store import open_store
@@ -166,3 +166,44 @@ async def test_a_redis_that_stays_read_only_gets_few_connections(kind, site, mon
         with suppress(StoreReadOnly):
             await store.run(enqueue())
         await store.run(enqueue())
+
+
+@asynccontextmanager
+async def loading(node):
+    """Makes a server load its data until the block ends."""
+    node.client.execute_command("DEBUG", "POPULATE", 60_000)
+    node.client.config_set("loading-process-events-interval-bytes", 1024, "key-load-delay", 1000)
+    with node.client.client() as client:
+        client.connection.send_command("DEBUG", "RELOAD")
+        await eventually(lambda: node.client.info("persistence")["loading"])
+        try:
+            yield
+        finally:
+            node.client.config_set("key-load-delay", 0)
+            client.connection.read_response()
+
+
+async def test_a_connection_survives_a_short_load_but_follows_the_address_during_a_long_one(site, monkeypatch):
+    now = 100.0
+    monkeypatch.setattr(kept_connection, "time", SimpleNamespace(monotonic=lambda: now))
+    async with connect(site.url, retry_s=0.0) as store:
+
+        async def fail_after(seconds):
+            nonlocal now
+            now += seconds
+            with pytest.raises(StoreUnavailable, match="loading"):
+                await store.run(enqueue())
+
+        async with loading(site.old):
+            await fail_after(0)
+        await store.run(enqueue())
+
+        async with loading(site.old):
+            await fail_after(3600)
+            await fail_after(1)
+            assert site.proxy.connections == 1
+
+            site.proxy.target = ("127.0.0.1", site.new.port)
+            await fail_after(2)
+            await store.run(enqueue())
+        assert site.new.client.zcard(READY) == 1

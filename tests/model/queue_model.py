@@ -96,11 +96,11 @@ class QueueModel(AttemptModel):
         return limit - left, left == 0
 
     def sweep(self, limit: int, max_recoveries: int, base_ms: int, cap_ms: int, bounds: Sequence[int]) -> Sweep:
-        """Recover, promote, trim, roll up; `bounds` are the arguments of trim."""
+        """Roll up, recover, promote, trim; `bounds` are the arguments of trim."""
+        self.roll()  # first, because the script writes its counts last
         recovered, dead, lost_full = self.recover(limit, max_recoveries, base_ms, cap_ms)
         promoted = self.promote(limit)
         trimmed, trim_full = self.trim(*bounds)
-        self.roll()
         if self.full_sweep_at is not None and self.full_sweep_at > self.now:
             self._shorten_leases()
         self.full_sweep_at = self.now

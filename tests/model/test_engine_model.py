@@ -20,7 +20,7 @@ from leaseforge.model import limits
 from leaseforge.store import call
 from leaseforge.store.scripts import SCRIPTS, Script
 from leaseforge.store.sync_store import connect_sync
-from tests.model.actions import ACTIONS, FIRST, Action, Ending, Enqueue, Exchange, Order
+from tests.model.actions import ACTIONS, FIRST, Action, Ending, Enqueue, Exchange, Order, PassTime, Sweep, Switch
 from tests.model.clockwork import GRID_MS
 from tests.model.comparison import Comparison
 from tests.support.raw_client import raw_client
@@ -111,6 +111,24 @@ def test_jobs_that_one_exchange_makes_due_become_ready_in_the_order_of_the_model
     comparison.act(Exchange("line", "w1", woken=False, want=0, lease_ms=60_000, endings=endings, times=1))
 
     assert comparison.compared == 3 or comparison.lost
+
+
+@pytest.mark.one_server
+def test_the_first_sweep_after_the_clock_was_set_back_keeps_its_own_counts(machine: type[EngineMachine]) -> None:
+    ending = Ending(0, "own", Outcome.COMPLETE, delay_ms=0, permanent="", timed_out=False, result=b"", follow_ups=())
+    comparison = machine.comparison
+    comparison.begin()
+    comparison.act(Enqueue("line", (Order(),), times=1))
+    comparison.act(Exchange("line", "w1", woken=False, want=1, lease_ms=60_000, endings=(), times=1))
+    comparison.act(Exchange("line", "w1", woken=False, want=0, lease_ms=60_000, endings=(ending,), times=1))
+    comparison.act(PassTime(steps=40, swept=True, lost_claims=False))
+    comparison.act(Switch("configure", "line", changes=(("keep_ms", 300_000),), times=1))
+    comparison.act(PassTime(steps=-3, swept=False, lost_claims=False))
+
+    comparison.act(Sweep("sweep", "line", limit=200, number=1))
+
+    comparison.end()
+    assert comparison.totals["trimmed"] == 1 or comparison.lost
 
 
 @pytest.mark.timeout(600)

@@ -2,13 +2,20 @@
 
 from typing import Any
 
+import pytest
+
 from leaseforge.features.statistics.history import BucketSize, roll_up_call
 from tests.support.live_queue import LiveQueue
 
 
-def plant(live_queue: LiveQueue, *, ago: int, **fields: int) -> None:
-    """Lets a bucket of 10 s have been filled that many buckets ago."""
-    bucket = live_queue.now_ms() // 10_000 - ago
+@pytest.fixture
+def now(live_queue: LiveQueue) -> int:
+    """The current bucket of 10 s. It is read once, because the next one may begin during the test."""
+    return live_queue.now_ms() // 10_000
+
+
+def plant(live_queue: LiveQueue, bucket: int, **fields: int) -> None:
+    """Fills a bucket of 10 s."""
     live_queue.raw.hset(
         live_queue.key(f"stats:10:{bucket}"), mapping={name.replace("__", ":"): n for name, n in fields.items()}
     )
@@ -24,9 +31,9 @@ def coarse(live_queue: LiveQueue, step: BucketSize) -> dict[str, int]:
     return sums
 
 
-def test_each_bucket_is_added_once(live_queue: LiveQueue) -> None:
+def test_each_bucket_is_added_once(live_queue: LiveQueue, now: int) -> None:
     for ago in (1, 2, 40):
-        plant(live_queue, ago=ago, enqueued=ago, wait__3__mail=1)
+        plant(live_queue, now - ago, enqueued=ago, wait__3__mail=1)
 
     rolled = [live_queue.run(roll_up_call(live_queue.name)) for _ in range(15)]
 
@@ -36,8 +43,8 @@ def test_each_bucket_is_added_once(live_queue: LiveQueue) -> None:
         assert coarse(live_queue, step) == {"enqueued": 43, "wait:3:mail": 3}
 
 
-def test_sweeps_roll_up_statistics(live_queue: LiveQueue) -> None:
-    plant(live_queue, ago=5, completed=7)
+def test_sweeps_roll_up_statistics(live_queue: LiveQueue, now: int) -> None:
+    plant(live_queue, now - 5, completed=7)
 
     for _ in range(15):
         live_queue.sweep()
@@ -45,11 +52,11 @@ def test_sweeps_roll_up_statistics(live_queue: LiveQueue) -> None:
     assert coarse(live_queue, BucketSize.HOUR)["completed"] == 7
 
 
-def test_full_buckets_are_added_a_few_at_a_time(live_queue: LiveQueue) -> None:
+def test_full_buckets_are_added_a_few_at_a_time(live_queue: LiveQueue, now: int) -> None:
     fields: dict[str, Any] = {f"wait__3__type-{number}": 1 for number in range(1500)}
     for ago in range(1, 6):
-        plant(live_queue, ago=ago, **fields)
-    live_queue.raw.hset(live_queue.key("meta"), "rolled", live_queue.now_ms() // 10_000 - 5)
+        plant(live_queue, now - ago, **fields)
+    live_queue.raw.hset(live_queue.key("meta"), "rolled", now - 5)
 
     rolled = [live_queue.run(roll_up_call(live_queue.name)) for _ in range(7)]
 
@@ -58,12 +65,11 @@ def test_full_buckets_are_added_a_few_at_a_time(live_queue: LiveQueue) -> None:
     assert set(coarse(live_queue, BucketSize.HOUR).values()) == {5}
 
 
-def test_damaged_statistics_do_not_stop_the_sweeps(live_queue: LiveQueue) -> None:
-    now = live_queue.now_ms() // 10_000
-    plant(live_queue, ago=3, completed=7)
+def test_damaged_statistics_do_not_stop_the_sweeps(live_queue: LiveQueue, now: int) -> None:
+    plant(live_queue, now - 3, completed=7)
     live_queue.raw.hset(live_queue.key(f"stats:10:{now - 3}"), "failed", "many")
     live_queue.raw.set(live_queue.key(f"stats:10:{now - 2}"), "foreign")
-    plant(live_queue, ago=1, completed=1)
+    plant(live_queue, now - 1, completed=1)
     live_queue.raw.hset(live_queue.key("meta"), "rolled", now - 3)
     live_queue.add(delay_ms=60_000)
     live_queue.make_due(*live_queue.snapshot().job_ids("scheduled"))

@@ -93,7 +93,7 @@ def test_payloads_and_results_come_back_byte_for_byte(lines: Any, payloads: list
 
 @few
 @given(
-    type=st.text(PRINTABLE, min_size=1, max_size=30),
+    type=st.text(PRINTABLE, min_size=1, max_size=30).map(str.strip).filter(bool),  # enqueueing trims it
     key=st.text(LETTERS + "\u202e\u2028\x85", min_size=1, max_size=30),
     producer=st.text(PRINTABLE, min_size=1, max_size=30),
     tags=st.lists(st.text(PRINTABLE, min_size=1, max_size=15), max_size=5),

@@ -52,7 +52,7 @@ test: .venv/.installed-test browser ## run the quick tests; they need only Pytho
 	$(call pytest,$(BROWSERS),$(QUICK),e2e)
 	@echo "The slow tests and those with Postgres, nginx and other system programs are separate groups: make test-all"
 
-test-slow: .venv/.installed-dev browser ## run the tests that are long by nature: crashes, clusters, fuzzing, every page
+test-slow: .venv/.installed-dev browser ## run the long and the costly tests: crashes, clusters, fuzzing, every page
 	$(call pytest,$(PROCESSES),$(SLOW))
 	$(call pytest,$(BROWSERS),$(SLOW),e2e)
 
@@ -125,7 +125,7 @@ matrix-secure: browser programs ## the functional tests with TLS and the shipped
 matrix-cluster: export LEASEFORGE_TEST_SERVER = cluster
 matrix-cluster: browser programs ## the functional tests and the main browser stories on a cluster
 	$(BIN)/pytest -m "not soak" $(call parallel,$(PROCESSES)) $(addprefix tests/,api auth cli console control engine model worker)
-	$(call pytest,$(BROWSERS),$(QUICK),e2e)
+	$(call pytest,$(BROWSERS),($(QUICK) or main_story),e2e)
 
 matrix-soak: export LEASEFORGE_TEST_SERVER = embedded
 matrix-soak: browser programs ## on the embedded server: long runs, further seeds and sizes, the tests of the benchmarks

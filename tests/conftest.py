@@ -6,6 +6,7 @@ Tests never touch a server they did not start; LEASEFORGE_REDIS_URL of the calle
 import gc
 import os
 import random
+import re
 import sys
 from collections.abc import AsyncIterator, Generator, Iterator
 from contextlib import closing, nullcontext
@@ -45,6 +46,16 @@ LONG_FILES = (
     "tests/worker/effects/test_effects.py",
 )
 """These files start first. In their usual place, each would run alone for minutes at the end of its group."""
+_SLOW_FILE = re.compile(r"^pytestmark = \[?pytest\.mark\.slow\b", re.MULTILINE)
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Spares `make test` the import of files whose tests are all slow."""
+    if not (re.fullmatch(r"not slow( and not \w+)*", config.option.markexpr) and collection_path.match("test_*.py")):
+        return None
+    is_in_slow_folder = collection_path.relative_to(config.rootpath).as_posix().startswith(SLOW_FOLDERS)
+    # False would overrule --ignore.
+    return True if is_in_slow_folder or _SLOW_FILE.search(collection_path.read_text("utf-8")) else None
 
 
 @pytest.hookimpl(tryfirst=True)

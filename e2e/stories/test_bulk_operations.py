@@ -71,6 +71,8 @@ def test_a_retry_whose_jobs_fail_again_stops_and_is_aborted(
     expect(console.heading()).to_contain_text("Aborted")
 
 
+@pytest.mark.slow
+@pytest.mark.main_story
 def test_selected_jobs_are_deleted_and_a_closed_dialog_changes_nothing(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:

@@ -23,6 +23,8 @@ def click_again(page, point=None):
     page.mouse.up(click_count=2)
 
 
+@pytest.mark.slow
+@pytest.mark.main_story
 def test_a_double_click_acts_once_if_the_server_answers_in_between(visit, product, queue):
     product.store.run(save_schedule(queue, new_job("echo", queue=queue), Schedule("0 3 1 1 *")))
     console = visit(f"/schedules/{queue}")
@@ -79,6 +81,8 @@ def test_a_double_click_turns_two_pages_toggles_a_checkbox_selects_a_word_and_op
     expect(page).to_have_url(address)
 
 
+@pytest.mark.slow
+@pytest.mark.main_story
 def test_only_a_click_beside_a_dialog_closes_it(visit, product, queue):
     enqueue(product, queue)
     console = visit(f"/queues/{queue}")

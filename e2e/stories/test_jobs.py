@@ -14,6 +14,8 @@ from leaseforge.model.jobs import JobState
 from tests.api.support import NUMBERS, RUN_ID
 
 
+@pytest.mark.slow
+@pytest.mark.main_story
 def test_a_job_is_submitted_and_cancelled_while_it_runs(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:

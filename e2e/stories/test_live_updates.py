@@ -16,6 +16,8 @@ _SET_HIDDEN = """(hidden) => {
 }"""
 
 
+@pytest.mark.slow
+@pytest.mark.main_story
 def test_a_page_follows_a_queue_except_while_updates_are_paused_or_the_tab_is_hidden(
     visit: Callable[..., Console], product: Product, queue: str
 ) -> None:

@@ -24,6 +24,8 @@ def find_entry(console, text):
     return console.page.locator(".incident").filter(has_text=text)
 
 
+@pytest.mark.slow
+@pytest.mark.main_story
 def test_legal_hold_is_shown_with_its_reason_and_resuming_asks_first(visit, product, queue):
     enqueue(product, queue, count=14, key="acme")
     product.store.run(pause_queue(queue, key="acme", user="lena", reason="Legal hold, do not resume"))

@@ -13,6 +13,8 @@ from leaseforge.model.schedule import Schedule
 from leaseforge.model.validation import new_job
 
 
+@pytest.mark.slow
+@pytest.mark.main_story
 def test_a_schedule_is_created_run_paused_and_deleted(visit: Callable[..., Console], queue: str) -> None:
     console = visit("/new-schedule")
     page = console.page

@@ -35,6 +35,8 @@ def delay(page: Page, url: str, send: Callable[[], None]) -> Callable[[], None]:
     return deliver
 
 
+@pytest.mark.slow
+@pytest.mark.main_story
 def test_two_operators_pause_queues_while_answers_arrive_out_of_order(visit, product, queue):
     billing, mail = f"{queue}-billing", f"{queue}-mail"
     for name in (billing, mail):

@@ -10,6 +10,8 @@ from e2e.producing import enqueue
 from e2e.product import Product
 
 
+@pytest.mark.slow
+@pytest.mark.main_story
 def test_a_new_user_logs_in_and_loses_permissions_at_once(
     visit: Callable[..., Console], product: Product, queue: str
 ) -> None:

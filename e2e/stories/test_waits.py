@@ -19,6 +19,8 @@ from tests.support.steps import start, steps_of, suspend
 WORKER = (Path(sys.executable).with_name("leaseforge"), "worker", workflows.__name__, "--drain", "1")
 
 
+@pytest.mark.slow
+@pytest.mark.main_story
 def test_forty_approvals_take_five_clicks(visit, product, queue):
     with LiveQueue(product.redis_url, queue) as refunds:
         jobs = [start(refunds, type="refund") for _ in range(40)]

@@ -242,6 +242,7 @@ async def test_a_thousand_wrong_jobs_do_not_make_a_thousand_lines(client: Client
     assert len(answer.json()["errors"]) == 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "field"),
     [

@@ -10,6 +10,8 @@ from leaseforge.model.keys import queue_key
 from leaseforge.store.async_store import Store
 from tests.api.conftest import Client
 
+pytestmark = pytest.mark.slow
+
 BULK = "/api/jobs/bulk"
 
 
@@ -17,7 +19,6 @@ def jobs(count: int, **fields: Any) -> dict[str, Any]:
     return {"jobs": [{"type": "echo", "payload": {"n": number}} | fields for number in range(count)]}
 
 
-@pytest.mark.slow
 async def test_a_thousand_jobs_are_stored_in_the_order_they_were_sent(
     client: Client, admin: dict[str, str], store: Store
 ) -> None:

@@ -21,6 +21,8 @@ from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_console.app import create_server_app
 from tests.api.conftest import SECRET, Bearer, Client, browse
 
+pytestmark = pytest.mark.slow
+
 MISSING_ID = "00000000-0000-4000-8000-000000000000"
 
 
@@ -210,7 +212,6 @@ async def test_the_api_lets_nobody_in_without_a_valid_token(route: Route, client
 
 
 @pytest.mark.parametrize("route", API, ids=str)
-@pytest.mark.slow
 async def test_a_session_cookie_opens_nothing_of_the_api(
     route: Route, client: Client, sessions: Sessions, bearer: Bearer, store: Store
 ) -> None:
@@ -236,7 +237,6 @@ async def test_the_console_lets_each_role_do_what_it_may(
 
 
 @pytest.mark.parametrize("route", CONSOLE, ids=str)
-@pytest.mark.slow
 async def test_the_console_leads_all_others_to_the_login_page(
     route: Route, client: Client, admin: dict[str, str]
 ) -> None:
@@ -249,7 +249,6 @@ async def test_the_console_leads_all_others_to_the_login_page(
 
 
 @pytest.mark.parametrize("route", [route for route in ROUTES if route.is_console and route.method != "GET"], ids=str)
-@pytest.mark.slow
 async def test_other_sites_change_nothing_through_a_browser(
     route: Route, client: Client, sessions: Sessions, bearer: Bearer, store: Store
 ) -> None:
@@ -269,7 +268,6 @@ async def test_other_sites_change_nothing_through_a_browser(
 
 
 @pytest.mark.parametrize("route", ROUTES, ids=str)
-@pytest.mark.slow
 async def test_options_lists_the_methods_and_nothing_else(route: Route, client: Client) -> None:
     answer = await client.request("OPTIONS", route.path)
 
@@ -281,7 +279,6 @@ async def test_options_lists_the_methods_and_nothing_else(route: Route, client: 
 
 
 @pytest.mark.parametrize("route", ROUTES, ids=str)
-@pytest.mark.slow
 async def test_methods_a_path_does_not_have_are_refused_with_the_list_of_those_it_has(
     route: Route, client: Client, admin: dict[str, str]
 ) -> None:

@@ -29,6 +29,7 @@ OTHERS = """
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [["-m", "leaseforge_cli", "version"], ["-c", "from leaseforge import Client; Client(), Client()"]],

@@ -12,6 +12,8 @@ from leaseforge_console.json_tokens import tokens
 from leaseforge_console.payloads import reveal, show
 from tests.support.generated_json import SECRET, draw_documents
 
+pytestmark = pytest.mark.slow
+
 JSON = "application/json"
 
 

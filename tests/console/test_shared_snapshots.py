@@ -24,6 +24,8 @@ from tests.console.browsing import Visitor
 from tests.console.conftest import PASSWORD, PASSWORD_HASH, SECRET
 from tests.support import Process, eventually, free_port
 
+pytestmark = pytest.mark.slow
+
 LEASEFORGE = Path(sys.executable).with_name("leaseforge")
 READS_PER_SNAPSHOT = 4
 
@@ -163,7 +165,6 @@ def _is_ready(port: int) -> bool:
         connection.close()
 
 
-@pytest.mark.slow
 async def test_an_action_at_one_server_is_on_the_very_next_page_of_another_that_is_busy(
     processes: Callable[..., Process], redis_url: str, store: Store
 ) -> None:

@@ -146,6 +146,7 @@ MISTAKES: list[tuple[Check, str]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("check", list(dict(MISTAKES)))
 def test_no_page_has(check: Check) -> None:
     mistakes = [f"{page.relative_to(ROOT)}: {mistake}" for page in PAGES for mistake in check(page)]

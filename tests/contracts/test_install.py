@@ -31,6 +31,7 @@ def test_each_lock_includes_the_one_before_it():
     assert locked("run") < locked("test") < locked("dev")
 
 
+@pytest.mark.slow
 def test_no_test_file_needs_more_than_the_test_lock_to_be_collected():
     missing = {pin.partition("==")[0] for pin in locked("dev") - locked("test")}
     modules = {

@@ -13,6 +13,8 @@ from leaseforge.store.scripts import SCRIPTS, Header, ScriptLibrary, parse_heade
 from leaseforge_auth.scripts import SCRIPTS as AUTH
 from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, QUEUE, sample_calls
 
+pytestmark = pytest.mark.slow
+
 ALL_SCRIPTS = [(library, name) for library in (SCRIPTS, AUTH) for name in library.names()]
 CALLS = sample_calls()
 OF_NO_QUEUE = {"add_statistics", "bulk_create", "bulk_change_state", "bulk_save_progress", "bulk_list"}

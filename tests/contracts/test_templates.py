@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from jinja2 import nodes
 
 from leaseforge_console.assets import StaticFiles, asset_dir
@@ -54,6 +55,7 @@ def test_partials_extend_nothing_and_pages_extend_a_frame() -> None:
         assert ("{% extends" in read(name)) == is_page, name
 
 
+@pytest.mark.slow
 def test_templates_calculate_nothing() -> None:
     for name in NAMES:
         tree = ENVIRONMENT.parse(read(name))

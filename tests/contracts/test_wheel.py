@@ -44,7 +44,7 @@ AUTHORS_MODULES = ("api", "auth", "cli", "console", "control", "engine", "static
 PASSWORD = "correct horse battery"
 IS_OLDEST = os.environ.get("LEASEFORGE_TEST_PACKAGES") == "oldest"
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
 def run(*command: str | Path, cwd: Path | None = None) -> str:
@@ -211,7 +211,6 @@ def is_ready(client: httpx.Client) -> bool:
     return client.get("/ready").status_code == 200
 
 
-@pytest.mark.slow
 def test_installed_server_and_worker_run_an_authors_modules_and_recover_from_an_outage_of_redis(
     scripts: Path, authors_folder: Path, tmp_path: Path, processes: Callable[..., Process]
 ) -> None:
@@ -250,7 +249,6 @@ def test_installed_server_and_worker_run_an_authors_modules_and_recover_from_an_
         run_job()
 
 
-@pytest.mark.slow
 async def test_installed_server_signs_on_with_a_secret_that_needs_encoding(scripts, redis_url, tmp_path, processes):
     # The guard cannot see the connections of uvloop.
     (tmp_path / "sitecustomize.py").write_text(f"{LOOPBACK_ONLY}\nsys.modules['uvloop'] = None\n")
@@ -271,7 +269,6 @@ async def test_installed_server_signs_on_with_a_secret_that_needs_encoding(scrip
     assert set("+/=") <= set(CLIENT_SECRET)
 
 
-@pytest.mark.slow
 def test_the_installed_command_names_its_version(scripts: Path, wheel: Path) -> None:
     assert run(scripts / "leaseforge", "version").startswith(f"leaseforge {wheel.name.split('-')[1]}\n")
 

@@ -9,6 +9,8 @@ import yaml
 from tests.contracts.test_packages import texts
 from tests.support.docs import ROOT
 
+pytestmark = pytest.mark.slow
+
 WATCHED = dict(re.findall(r"^FROM (\w+):(\S+)", (ROOT / ".github/base-images/Dockerfile").read_text(), re.MULTILINE))
 
 

@@ -18,6 +18,8 @@ from leaseforge.store.sync_store import connect_sync
 from tests.support.audit import audit_all
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 FIRST, SECOND, PARENT = (f"00000000-0000-4000-8000-00000000000{number}" for number in (1, 2, 3))
 
 

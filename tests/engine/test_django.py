@@ -243,6 +243,7 @@ def test_failed_task_lists_the_error_of_each_attempt(tasks: Any, redis_url: str,
     assert (result.status, [failure.exception_class for failure in result.errors]) == ("FAILED", errors)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "kind", "error"),
     [
@@ -344,6 +345,7 @@ def test_lazy_text_is_stored_as_text() -> None:
     assert run_task(greet.job(lazy(mark_safe, str)("ada"))).result == "Hello, ada"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("continues", [False, True])
 @pytest.mark.parametrize("payload", [{"page": 2}, {"args": [2]}, {"kwargs": {"page": 2}}])
 def test_new_arguments_reach_the_task_and_the_search(tasks, redis_url, statuses, payload, continues):
@@ -364,6 +366,7 @@ def test_new_arguments_that_do_not_fit_are_named(tasks):
     assert "missing a required argument: 'page'" in result.error.message
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "args", "value"), [("crawl_tenant", ["acme", 1], 2), ("upload", ["s3"], "disk")])
 def test_new_argument_may_be_for_a_decorator_or_be_named_backend(tasks, redis_url, name, args, value):
     result = getattr(tasks, name).enqueue(*args)

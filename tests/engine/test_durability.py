@@ -61,6 +61,7 @@ def test_a_short_timeout_does_not_end_the_wait_for_a_replica(live_queue: LiveQue
         client.enqueue("work", queue=live_queue.name, durability="replicated")
 
 
+@pytest.mark.slow
 def test_acknowledged_jobs_survive_a_killed_server_and_run_once(server: OwnServer, tmp_path: Path) -> None:
     embedded = EmbeddedServer(tmp_path / "data", binary=server.embedded.binary)
     with embedded:

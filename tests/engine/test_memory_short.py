@@ -35,6 +35,8 @@ from tests.support.memory import (
 )
 from tests.support.steps import finish_part, start
 
+pytestmark = pytest.mark.slow
+
 DAY_MS = 86_400_000
 LINES = ["x" * 1000] * 5
 

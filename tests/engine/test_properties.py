@@ -18,6 +18,8 @@ from leaseforge.model.validation import new_job
 from tests.support import Databases
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 few = settings(max_examples=15)
 many = settings(max_examples=300)
 

@@ -29,6 +29,7 @@ entries = st.one_of(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(
     fields=st.dictionaries(st.sampled_from(NAMES), values),

@@ -264,6 +264,7 @@ async def test_request_that_is_cancelled_after_the_commit_keeps_its_jobs():
     await eventually(lambda: enqueued() == [1])
 
 
+@pytest.mark.slow
 def test_sync_session_needs_no_greenlet():
     program = """
 import sys; sys.modules["greenlet"] = None

@@ -2,7 +2,11 @@
 
 import sys
 
+import pytest
+
 from tests.support.docs import sources
+
+pytestmark = pytest.mark.slow
 
 REQUEST = """
 import django, django.conf, sys

@@ -14,6 +14,8 @@ from tests.support import eventually_sync, free_port
 from tests.support.docs import save_file
 from tests.support.processes import StartProcess
 
+pytestmark = pytest.mark.slow
+
 DOCS = Path(__file__).parents[2] / "docs"
 GUIDES = "".join((DOCS / page).read_text("utf-8") for page in ("guides/frameworks.md", "guides/migrating.md"))
 ORDER = {"number": 7, "customer": "ada"}
@@ -51,7 +53,6 @@ def project(tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.mark.slow
 def test_package_that_imports_celery_runs_on_the_adapter(project, redis_url, processes):
     (project / "hooks.py").write_text(CELERY_PACKAGE)
     mailer = project / "mailer.py"
@@ -89,7 +90,7 @@ def app_name(self):
 """
 
 
-@pytest.mark.parametrize("pool", ["threads", pytest.param("prefork", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("pool", ["threads", "prefork"])
 def test_celery_task_has_the_context_of_flask(project: Path, redis_url: str, processes: StartProcess, pool) -> None:
     (project / "flask_tasks.py").write_text(FLASK_TASK.format(pool=pool))
     env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
@@ -125,7 +126,6 @@ def test_repeated_request_enqueues_one_job(
     assert (job.type, job.queue, json.loads(job.payload or b"")) == ("charge", "payments", {"order": ORDER})
 
 
-@pytest.mark.slow
 def test_django_worker_sends_the_welcome_mail(project: Path, redis_url: str, processes: StartProcess) -> None:
     with (project / "mysite/settings.py").open("a") as settings:
         settings.write(DJANGO_SETTINGS)

@@ -25,6 +25,7 @@ def test_a_program_gets_the_results_of_its_own_worker(redis_url: str, monkeypatc
         assert client.queue("words").counts[JobState.COMPLETED] == 2
 
 
+@pytest.mark.slow
 def test_it_runs_as_printed(redis_url: str) -> None:
     done = subprocess.run(
         [sys.executable, str(EXAMPLE)],

@@ -13,6 +13,8 @@ from leaseforge import Client, task
 from tests.support import eventually_sync
 from tests.support.docs import ROOT
 
+pytestmark = pytest.mark.slow
+
 EXAMPLE = ROOT / "examples" / "assistant"
 
 
@@ -75,7 +77,6 @@ def test_committed_jobs_keep_their_options_and_a_conflict_blocks_none(recipe, cl
     assert [found.id for found in client.jobs("order:4 tag:gift")] == [job.id]
 
 
-@pytest.mark.slow
 def test_relay_that_is_killed_before_it_deletes_a_row_stores_no_second_job(recipe, client, start_relay):
     job = charge.job(1)
     commit(recipe, job)

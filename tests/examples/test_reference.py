@@ -58,6 +58,7 @@ def test_step_rules(client, capsys):
     assert printed == ["leaving", "leaving", "released"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("later_list", "expected"),
     [("CAB", "CAB"), ("AB", "bad_step"), ("ABCD", "bad_step"), ("BAD", "bad_step"), ("abc", "ABC"), ("ADC", "ABC")],

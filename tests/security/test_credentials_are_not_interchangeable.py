@@ -1,6 +1,10 @@
 """A credential for one purpose is worth nothing for another: session, access token, API token, one-time values."""
 
+import pytest
+
 from tests.support.leaseforge_processes import PASSWORD, SharedServer
+
+pytestmark = pytest.mark.slow
 
 
 def test_every_credential_opens_its_own_door_only(api_server: SharedServer) -> None:

@@ -33,6 +33,8 @@ from tests.support.core_flow import core_flow
 from tests.support.leaseforge_processes import LEASEFORGE, PASSWORD, SECRET
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 SERVER, WORKER, PRODUCER = "leaseforge-server", "leaseforge-worker", "leaseforge-producer"
 GATEWAY, READER = "leaseforge-gateway", "leaseforge-reader"
 OF_ACCOUNTS = (
@@ -306,7 +308,6 @@ def test_only_the_server_may_ask_about_redis(urls: Mapping[str, str], user: str)
                 client.eval(f"return redis.call({', '.join(repr(word) for word in words)})", 0)
 
 
-@pytest.mark.slow
 async def test_a_gateway_checks_tokens_and_enqueues(serve: Serve, urls: Mapping[str, str], admin: Any) -> None:
     server = serve(REDIS_URL=urls[SERVER])
     with server.client() as http:

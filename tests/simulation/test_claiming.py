@@ -10,7 +10,7 @@ from tests.simulation.scenarios import MIXED, Producer, Queue, Scenario, create_
 from tests.simulation.virtual import DistantStore
 from tests.support.raw_client import raw_client
 
-pytestmark = pytest.mark.one_server
+pytestmark = [pytest.mark.slow, pytest.mark.one_server]
 
 TRICKLES = (Queue("a", "trickle"), Queue("b", "trickle"))
 REPORTS = Queue("c", "backlog", 0.05, weight=1)
@@ -34,20 +34,15 @@ CASES = {
     "a rate that one worker could serve": Scenario(1, 4, 16, (Queue("a", "backlog", 0.4, "rate"),)),
     "key rates that one worker could serve": Scenario(1, 4, 16, (Queue("a", "backlog", 0.4, "key_rate"),)),
 }
-SEEDS = (2, 4, 8, 13, 15, 20, 22)
-SLOW = {"trickles before slow jobs", 13, 22}
+SEEDS = [2, *(pytest.param(seed, marks=pytest.mark.soak) for seed in (4, 8, 13, 15, 20, 22))]
 
 
-def mark_slow(cases):
-    return [pytest.param(case, marks=[pytest.mark.slow] if case in SLOW else []) for case in cases]
-
-
-@pytest.mark.parametrize("case", mark_slow(CASES))
+@pytest.mark.parametrize("case", CASES)
 def test_known_case(redis_url, case):
     assert broken(measure(redis_url, CASES[case])) == {}
 
 
-@pytest.mark.parametrize("seed", mark_slow(SEEDS))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_drawn_scenario(redis_url, seed):
     scenario = draw_scenario(seed)
 

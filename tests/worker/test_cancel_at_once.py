@@ -20,7 +20,7 @@ from tests.support.waiting import eventually
 from tests.worker.builders import Clock, claimed, claimed_job
 from tests.worker.workers import a_worker, ended, running
 
-pytestmark = pytest.mark.one_server
+pytestmark = [pytest.mark.slow, pytest.mark.one_server]
 
 CHANNEL = waiter_channel("workers")
 

@@ -117,6 +117,7 @@ class Order(BaseModel):
     id: uuid.UUID = Field(default_factory=uuid.uuid4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_paid", [True, False])
 @pytest.mark.parametrize("change", ["payload", "queue"])
 async def test_changed_child_is_replaced_and_the_log_names_its_finished_steps(store, redis_url, change, has_paid):

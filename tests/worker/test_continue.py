@@ -157,6 +157,7 @@ def test_each_page_renews_the_unique_key(redis_url, work):
         assert queue.raw.ttl(queue.key("unique:shop")) > 3600
 
 
+@pytest.mark.slow
 def test_retry_with_another_payload_warns_of_the_follow_ups_that_it_drops(client, redis_url):
     ref = client.enqueue(page_with_retry.job())
 

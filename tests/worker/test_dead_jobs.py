@@ -182,6 +182,7 @@ async def isolated_coroutine(name: str, fails: bool): serve(name, fails)
 """
 
 
+@pytest.mark.slow
 async def test_the_event_of_a_dead_job_has_its_own_sentry_scope(store, redis_url, processes, tmp_path):
     (tmp_path / "shop.py").write_text(SENTRY_SETUP + CUSTOMERS)
     types = ["thread", "coroutine", "isolated", "isolated_coroutine"]
@@ -280,6 +281,7 @@ async def test_a_job_that_killed_its_workers_is_reported_once(store, redis_url, 
     assert record.exc_text.startswith("poison: a job of type kills lost its lease too often")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lease_ms", [1, 500], ids=["found at the start", "found later"])
 @pytest.mark.one_server
 async def test_a_poison_job_is_reported_although_the_reply_of_its_sweep_was_lost(store, redis_url, caplog, lease_ms):

@@ -16,6 +16,8 @@ from tests.support import eventually
 from tests.worker import isolated_tasks
 from tests.worker.workers import a_worker, all_ended, counts, ended, enqueue, many, the_job, until
 
+pytestmark = pytest.mark.slow
+
 
 @task(name="welcome", max_attempts=1)
 async def old_welcome(address: str):
@@ -88,7 +90,6 @@ async def first_attempt(store, job_id):
     return await until(look)
 
 
-@pytest.mark.slow
 async def test_no_job_dies_in_a_deploy_with_a_new_type_and_a_new_argument(redis_url, store):
     ids = []
 
@@ -179,7 +180,6 @@ async def test_worker_runs_jobs_although_it_cannot_publish(redis_url, store):
         assert (await ended(store, *await enqueue(store, audit.job(1)))).state is JobState.COMPLETED
 
 
-@pytest.mark.slow
 async def test_misspelled_argument_over_http_is_dead_at_its_first_attempt(api_server):
     url, request = api_server.redis_url, {"type": "welcome", "payload": {"address": "ada", "langauge": "de"}}
 

@@ -8,6 +8,8 @@ import pytest
 from leaseforge import Client
 from tests.support import eventually_sync
 
+pytestmark = pytest.mark.slow
+
 TASKS = """\
 import asyncio, logging, os, structlog
 from leaseforge import Retry, Steps, task

@@ -66,6 +66,7 @@ def no_time_after_drain(monkeypatch):
     monkeypatch.setattr("leaseforge_worker.drain._CLAIM_TIMEOUT_S", 0.0)
 
 
+@pytest.mark.slow
 @pytest.mark.one_server
 @pytest.mark.usefixtures("no_time_after_drain")
 @pytest.mark.parametrize("script", ["save_step", "log", "exchange", "read_outbox"])

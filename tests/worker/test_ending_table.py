@@ -78,6 +78,7 @@ async def run_cell(runner, queue, folder, kind, ending, event):
     return word + "+p" * (b'"next"' in job.payload) + "+f" * len(set(queue.ready()) - {job_id})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("ending", TABLE)
 async def test_attempt_ends_as_the_table_says(runner, redis_url, tmp_path, ending, kind):

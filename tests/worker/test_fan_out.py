@@ -19,6 +19,8 @@ from tests.support.live_queue import LiveQueue
 from tests.support.processes import Process
 from tests.worker.workers import ended, enqueue, the_job, until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def crew(processes: Callable[..., Process], redis_url: str, tmp_path: Path) -> Crew:

@@ -68,6 +68,7 @@ async def test_a_failure_is_a_warning_and_the_last_one_an_error(
     assert "canary" not in repr(logs)
 
 
+@pytest.mark.slow
 async def test_each_line_of_a_handler_names_its_job(
     store: Store, redis_url: str, processes: Callable[..., Process], tmp_path: Path
 ) -> None:

@@ -48,6 +48,7 @@ def retry_once(cost: float | None) -> None:
         raise Retry(after=0, cost=cost)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("crawler", [crawl, crawl_isolated], ids=["thread", "child process"])
 async def test_continuing_job_stays_first_and_pays_for_each_page(store, redis_url, tmp_path, crawler):
     path = tmp_path / "notes"

@@ -12,6 +12,8 @@ from tests.support.proxy import calls_of, never, proxied
 from tests.support.waiting import eventually
 from tests.worker.peak import FAN_OUT, MOST_OVERTAKERS, SLOTS, Peak
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def peak(redis_url):
@@ -137,9 +139,7 @@ WAYS = {
 }
 
 
-@pytest.mark.parametrize(
-    "way", [way if way == "strict order" else pytest.param(way, marks=pytest.mark.slow) for way in WAYS]
-)
+@pytest.mark.parametrize("way", WAYS)
 async def test_few_jobs_of_a_backlog_overtake_a_job_that_becomes_ready(peak, subtests, way):
     queues, floods, limits, options = WAYS[way]
     events = EVENTS | (EVENTS_OF_A_QUEUE if options is None else {})
@@ -254,7 +254,6 @@ async def test_ended_job_whose_log_cannot_be_sent_leaves_its_slot_to_a_later_que
     assert [start.queue for start in peak.starts[:2]] == ["urgent", "mail"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("queues", "share"), [("mail=3,late=1", 0.25), ("mail=1,late=3", 0.75)])
 async def test_weights_hold_for_a_queue_that_fills_later(peak, queues, share):
     await peak.fill(queue="mail")
@@ -268,7 +267,6 @@ async def test_weights_hold_for_a_queue_that_fills_later(peak, queues, share):
     assert shares["late"] == pytest.approx(share, abs=0.025)
 
 
-@pytest.mark.slow
 async def test_workers_share_the_running_limit(peak):
     await peak.client.set_limits("mail", max_running=2 * SLOTS)
     await peak.fill(queue="mail")
@@ -282,7 +280,6 @@ async def test_workers_share_the_running_limit(peak):
     assert min(shares[0], shares[1]) > 0.35
 
 
-@pytest.mark.slow
 async def test_follow_ups_for_another_queue_keep_up(peak):
     await peak.client.enqueue_many(peak.job("fan out", {"queue": "other"}, queue="mail") for _ in range(150))
 
@@ -292,7 +289,6 @@ async def test_follow_ups_for_another_queue_keep_up(peak):
         assert (await peak.client.queue("other")).counts["ready"] > 0.6 * 120 * FAN_OUT
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"key": "acme", "key_limit": 1}, {"key": "acme", "ordered": True}], ids=str)
 async def test_jobs_start_in_the_order_enqueued(peak, options):
     for number in range(SLOTS):
@@ -309,7 +305,6 @@ async def test_jobs_start_in_the_order_enqueued(peak, options):
     assert [start.id for start in peak.starts if not start.is_backlog] == jobs
 
 
-@pytest.mark.slow
 async def test_pause_expiry_cancellation_and_timeout_act_during_a_backlog(peak):
     await peak.fill(queue="mail")
     async with peak.worker("urgent,mail,later"):

@@ -29,6 +29,8 @@ from leaseforge_worker.settings import WorkerSettings, program_settings
 from leaseforge_worker.worker import OK, BaseWorker
 from tests.support import eventually_sync, free_port
 
+pytestmark = pytest.mark.slow
+
 
 @task
 async def double(ctx: Context, payload: int) -> int:

@@ -112,6 +112,7 @@ def test_payload_that_the_task_cannot_take_does_not_replace_the_good_one(run):
     assert "unknown field `pages`" in job.error.message
 
 
+@pytest.mark.slow
 def test_search_finds_an_isolated_job_by_its_last_payload(client, redis_url):
     job = client.enqueue(read_pages.job(1))
 
@@ -181,6 +182,7 @@ def test_retry_is_an_error_only_with_an_exception_which_names_it(error, kind, is
     assert (failure.kind, failure.is_polling, failure.permanent) == (kind, is_polling, "")
 
 
+@pytest.mark.slow
 def test_isolated_task_learns_why_it_must_stop(client, redis_url):
     job = client.enqueue(wait_for_stop.job())
 

@@ -23,6 +23,7 @@ async def in_a_coroutine(ctx: Context) -> None:
     isolated_tasks.say_secrets(ctx)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("handler", [in_a_coroutine, isolated_tasks.says_secrets], ids=["coroutine", "isolated"])
 async def test_a_secret_that_a_handler_writes_is_stored_nowhere(
     store: Store, redis_url: str, capsys: pytest.CaptureFixture[str], handler: AnyTask

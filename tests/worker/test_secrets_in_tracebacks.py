@@ -11,6 +11,8 @@ from tests.support.raw_client import raw_client
 from tests.support.sentry import SENTRY_SETUP, sentry_events
 from tests.support.servers import chosen_binary, launch_server
 
+pytestmark = pytest.mark.slow
+
 PASSWORD = "canary7c1f"
 TASKS = """
 import contextvars, os, sys, traceback

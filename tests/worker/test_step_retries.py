@@ -29,6 +29,8 @@ from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from tests.worker.test_steps import waiting
 from tests.worker.workers import a_worker, all_ended, ended, until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def client(redis_url):

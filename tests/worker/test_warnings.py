@@ -328,6 +328,7 @@ def child():
     swallows_a_helpers_continue()
 
 
+@pytest.mark.slow
 def test_each_job_has_the_warning_and_the_worker_logs_it_once_for_each_task(client):
     tasks = [thread, coroutine, child]
     jobs = [each.enqueue() for each in tasks * 3]
@@ -438,6 +439,7 @@ def waits_in_child(job_id: str, timeout: float):
     return waits_in_thread(job_id, timeout)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("waits", "queues", "timeout", "warns"),
     [
@@ -501,6 +503,7 @@ def sends_in_child(how: str, started: str):
     sends_in_thread(how, started)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sends", "how", "stop", "outcome", "advice"),
     [
@@ -673,6 +676,7 @@ async def test_worker_warns_if_its_retry_delay_is_cut(redis_url, caplog, delay_s
     assert caplog.text.count("Raise LEASEFORGE_MAX_RETRY_DELAY") == warnings
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("configured", "variable", "warnings"),
     [

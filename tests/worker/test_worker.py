@@ -187,6 +187,7 @@ async def test_slow_jobs_are_not_hoarded(store: Store, redis_url: str) -> None:
         await all_ended(store, 30)
 
 
+@pytest.mark.slow
 async def test_fast_jobs_do_not_stay_with_a_worker_whose_slots_are_all_taken_by_slow_ones(
     store: Store, redis_url: str
 ) -> None:
@@ -454,6 +455,7 @@ async def test_a_worker_whose_threads_are_all_stuck_drains_and_says_so(store: St
     assert await counts(store) == {"retrying": 2}
 
 
+@pytest.mark.slow
 async def test_probes_and_metrics_are_served(store: Store, redis_url: str) -> None:
     async with a_worker(redis_url, *DEMO, metrics_address=("127.0.0.1", 0)) as worker:
         [job_id] = await enqueue(store, new_job("echo", 1))

@@ -22,6 +22,7 @@ async def client(store: Store) -> AsyncIterator[Client]:
         yield connected
 
 
+@pytest.mark.slow
 async def test_rule_is_saved_tested_and_deleted_without_showing_its_url(
     client: Client, store: Store, admin: dict[str, str]
 ) -> None:

@@ -18,6 +18,8 @@ from leaseforge_auth.sessions import csrf
 from tests.api.conftest import PASSWORD, SECRET, Bearer, Client, serving
 from tests.api.support import kill_job
 
+pytestmark = pytest.mark.slow
+
 LOGIN = "/api/auth/login"
 
 
@@ -123,7 +125,6 @@ async def test_attempts_that_are_slowed_down_cannot_fill_the_trail(
     assert len(await trail(client, admin, "action=login&limit=100")) == statuses.count(401)
 
 
-@pytest.mark.slow
 async def test_a_viewers_refused_requests_push_no_other_entries_out_of_the_trail(
     store: Store, admin: dict[str, str], bearer: Bearer
 ) -> None:
@@ -142,7 +143,6 @@ async def test_a_viewers_refused_requests_push_no_other_entries_out_of_the_trail
         assert (entry["user"], entry["id"]) == ("viewer", made.headers["x-audit-id"])
 
 
-@pytest.mark.slow
 async def test_all_that_a_viewer_can_do_counts_against_the_quota(store, admin, monkeypatch):
     monkeypatch.setattr("leaseforge_auth.audit.quota.BURST", 2)
     same_site = {"Sec-Fetch-Site": "same-origin"}

@@ -7,6 +7,8 @@ import pytest
 
 from tests.api.support import kill_job
 
+pytestmark = pytest.mark.slow
+
 JSON = {"Content-Type": "application/json"}
 
 

@@ -77,6 +77,7 @@ async def test_an_address_in_a_header_is_no_way_around_the_throttle(
     assert 429 in statuses
 
 
+@pytest.mark.slow
 async def test_a_trusted_proxy_says_who_asks(store: Store, accounts_by_role: dict[Role, Account]) -> None:
     async with serving(store, TRUSTED_PROXIES="127.0.0.0/8") as behind_proxy:
         for _ in range(6):
@@ -131,6 +132,7 @@ async def test_permissions_are_decided_at_each_request(client: Client, bearer: B
     assert (await client.post("/api/queues/mail/pause", headers=headers)).status_code == 403
 
 
+@pytest.mark.slow
 async def test_a_second_server_sees_a_logout_at_once(client: Client, store: Store, bearer: Bearer) -> None:
     headers = bearer(Role.VIEWER)
     async with serving(store) as other:

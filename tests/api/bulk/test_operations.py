@@ -226,6 +226,7 @@ ASKED = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("action", "wanted", "accepted"), ASKED)
 async def test_an_action_accepts_what_its_single_form_accepts(client, store, operator, admin, action, wanted, accepted):
     await kill_job(store)

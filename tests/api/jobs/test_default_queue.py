@@ -13,6 +13,8 @@ from tests.api.support import worker_report
 from tests.support import eventually
 from tests.support.secure_redis import secure_url
 
+pytestmark = pytest.mark.slow
+
 welcome = task(name="welcome", queue="mail")(lambda: None)
 WELCOME = {"type": "welcome"}
 

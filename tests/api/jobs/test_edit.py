@@ -22,6 +22,7 @@ async def job_id(store):
     return job.id
 
 
+@pytest.mark.slow
 async def test_edit_is_done_once_and_audited_without_the_payload(client, admin, store, job_id):
     path = f"/api/jobs/{job_id}"
     body = {"payload": MENDED, "old_payload": (await client.get(path, headers=admin)).json()["payload"]}

@@ -150,6 +150,7 @@ async def test_wrong_bodies_and_callers_change_nothing(verb: str, client: Client
     assert await store.run(get_job(job_id)) == before
 
 
+@pytest.mark.slow
 async def test_log_lines_come_oldest_first_and_in_pages(client: Client, admin: dict[str, str], store: Store) -> None:
     claimed = await claim_job(store)
     lines = [f"line {number}" for number in range(5)]

@@ -33,6 +33,7 @@ async def walk(client: Client, path: str, headers: dict[str, str]) -> list[dict[
         cursor = ("&" if "?" in path else "?") + f"cursor={page['next']}"
 
 
+@pytest.mark.slow
 async def test_jobs_of_all_queues_come_page_by_page_without_payloads(
     client: Client, admin: dict[str, str], store: Store
 ) -> None:

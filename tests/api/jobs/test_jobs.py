@@ -123,6 +123,7 @@ async def test_two_callers_may_use_the_same_key(client: Client, bearer: Bearer) 
     assert [answer.status_code for answer in answers] == [201, 201]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("erase", "status"), [(False, "deleted"), (True, "gone")])
 async def test_a_repeat_after_the_job_is_gone_still_answers_its_id(
     client: Client, admin: dict[str, str], erase: bool, status: str

@@ -35,6 +35,7 @@ def total(series: dict[str, Any], name: str) -> int:
     return sum(point[name] for point in series["points"])
 
 
+@pytest.mark.slow
 async def test_the_last_quarter_of_an_hour_is_what_one_sees_without_asking(
     client: Client, admin: dict[str, str], store: Store, redis_client: "redis.Redis"
 ) -> None:

@@ -64,6 +64,7 @@ def test_parsed_input_becomes_a_job_or_is_refused_too(asked: dict[str, Any]) -> 
         assert job.payload == json.dumps(asked.get("payload", {})).encode()
 
 
+@pytest.mark.slow
 @given(VALUES)
 def test_a_payload_is_the_very_bytes_that_were_sent(payload: Any) -> None:
     sent = json.dumps(payload, ensure_ascii=False, indent=1).encode("utf-8", "replace")

@@ -65,6 +65,7 @@ async def test_tokens_are_listed_with_their_last_use_but_without_what_one_could_
     assert (await client.get("/api/tokens", headers=bearer(Role.VIEWER))).json()["total"] == 0
 
 
+@pytest.mark.slow
 async def test_a_revoked_token_is_refused_at_once_also_by_another_server(
     client: Client, bearer: Bearer, store: Store
 ) -> None:
@@ -189,6 +190,7 @@ async def test_an_api_token_makes_and_ends_no_tokens(client: Client, bearer: Bea
     ).status_code == 403
 
 
+@pytest.mark.slow
 async def test_others_tokens_need_a_permission(client: Client, bearer: Bearer, admin: dict[str, str]) -> None:
     made = await make(client, bearer(Role.OPERATOR), role="viewer")
     viewer = bearer(Role.VIEWER)

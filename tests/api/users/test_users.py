@@ -17,6 +17,8 @@ from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_auth.tokens.jwt import TokenKeys
 from tests.api.conftest import PASSWORD, PASSWORD_HASH, SECRET, Bearer, Client, serving
 
+pytestmark = pytest.mark.slow
+
 NEW = "another correct horse"
 ME = "/api/auth/me"
 MINUTES = 60
@@ -62,7 +64,6 @@ async def test_an_account_that_was_made_can_log_in_and_is_listed(client: Client,
     ],
     ids=["roles", "disabled", "password"],
 )
-@pytest.mark.slow
 async def test_a_change_ends_what_was_handed_out_before_on_every_server(
     client: Client, admin: dict[str, str], store: Store, change: dict[str, Any], then: int
 ) -> None:

@@ -10,6 +10,7 @@ from tests.api.jobs.test_job_actions import ODD_IDS
 from tests.api.support import report_worker, worker_report
 
 
+@pytest.mark.slow
 async def test_one_worker_is_found_among_many(client: Client, admin: dict[str, str], store: Store) -> None:
     for number in range(120):
         await report_worker(store, f"host:{number}")

@@ -31,6 +31,7 @@ async def test_a_password_fits_its_hash_also_as_a_settings_file_spells_it(passwo
     assert not await passwords.verify(encoded, "Correct horse")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("real_hash_cost")
 async def test_a_check_for_nobody_does_the_same_work_and_fails(passwords: Passwords) -> None:
     encoded = await passwords.hash("correct horse")

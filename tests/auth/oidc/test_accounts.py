@@ -16,6 +16,8 @@ from tests.auth.oidc.conftest import AtFake, Browser, Serve, Site, audited, begi
 from tests.auth.oidc.providers.fake import ACCESS_TOKEN, FakeProvider
 from tests.support.raw_client import raw_client
 
+pytestmark = pytest.mark.slow
+
 ADA = "ada@example.com"
 RETURN_URLS = "https://app.example.com/, https://app.example.com/after?tab=1"
 VERIFIER = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk"

@@ -132,6 +132,7 @@ async def test_a_loopback_name_that_leads_elsewhere_is_refused() -> None:
         await Fetcher(["localhost"], resolve=resolving("10.0.0.1")).get("http://localhost:1/")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [301, 302, 303, 307, 308])
 async def test_redirects_are_not_followed(status: int, fake: FakeProvider) -> None:
     fake.statuses[PATH] = status
@@ -143,6 +144,7 @@ async def test_redirects_are_not_followed(status: int, fake: FakeProvider) -> No
     assert sum(fake.asked.values()) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "body", [b"", b"no JSON", b"[]", b'"x"', b"\xff\xfe", b"[" * 100_000, b'{"a": "' + b"x" * MAX_BYTES + b'"}']
 )

@@ -28,6 +28,8 @@ from tests.auth.oidc.providers.fake import (
     jwk,
 )
 
+pytestmark = pytest.mark.slow
+
 Forge = Callable[[FakeProvider, str], Any]
 
 

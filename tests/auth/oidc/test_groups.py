@@ -7,6 +7,8 @@ import pytest
 from leaseforge_auth.access.permissions import Role
 from tests.auth.oidc.test_accounts import account, enter
 
+pytestmark = pytest.mark.slow
+
 ADMIN, OPERATOR, MAIL = ((Role.ADMIN,), None), ((Role.OPERATOR,), None), ((Role.OPERATOR,), ("mail",))
 # The first setting that names one of a user's groups decides.
 GROUP_SETTINGS = {
@@ -27,7 +29,6 @@ async def access_after_login(site, fake, store, *, userinfo=None, **claims):
     return found.roles, found.queues
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("default_role", ["none", "operator"])
 @pytest.mark.parametrize("names", COMBINATIONS, ids="+".join)
 async def test_groups_count_from_the_id_token_or_else_from_userinfo(names, default_role, serve, fake, store):

@@ -15,6 +15,8 @@ from tests.auth.oidc.test_accounts import ADA, enter
 from tests.console.browsing import words
 from tests.support.raw_client import raw_client
 
+pytestmark = pytest.mark.slow
+
 APP = "https://app.example.com/"
 DAY_MS = 86_400_000
 

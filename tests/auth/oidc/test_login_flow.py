@@ -23,6 +23,8 @@ from tests.console.browsing import words
 from tests.support import free_port
 from tests.support.raw_client import raw_client
 
+pytestmark = pytest.mark.slow
+
 COOKIE = "leaseforge-sso"
 SESSION = session_cookie(is_secure=False, root_path="", max_age_s=60).name
 

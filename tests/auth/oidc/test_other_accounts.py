@@ -12,6 +12,8 @@ from tests.auth.oidc.test_accounts import ADA, account, enter, users
 from tests.console.browsing import Visitor, words
 from tests.support.raw_client import raw_client
 
+pytestmark = pytest.mark.slow
+
 SUFFIX = "-0123456789ab"
 LONG = f"{'a' * 50}@example.com"
 

@@ -17,6 +17,8 @@ from leaseforge_auth.oidc.provider import FRESH_S, NEW_KEYS_S, RETRY_S, STALE_S,
 from leaseforge_auth.oidc.settings import OidcSettings
 from tests.auth.oidc.providers.fake import EC, ED, OTHER_RSA, RSA, FakeProvider, encoded, jwk
 
+pytestmark = pytest.mark.slow
+
 DISCOVERY = "/.well-known/openid-configuration"
 
 

@@ -12,6 +12,8 @@ from tests.auth.oidc.conftest import HTML, begin, query_of, serving
 from tests.auth.oidc.test_accounts import enter
 from tests.console.browsing import words
 
+pytestmark = pytest.mark.slow
+
 LISTS = {"ADMIN_GROUPS": "jobs-admins", "GROUPS_CLAIM": "roles", "ADMIN_EMAILS": "root@example.com"}
 
 

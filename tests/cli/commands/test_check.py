@@ -47,6 +47,7 @@ def run(url: str, *arguments: str) -> Result:
     return CliRunner().invoke(check, arguments, env=env, standalone_mode=False, catch_exceptions=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", ROLES)
 def test_each_user_passes_and_nothing_is_left_or_refused(redis_url: str, admin: Any, role: str) -> None:
     result = run(as_user(redis_url, role), "--json")

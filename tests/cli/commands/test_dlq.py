@@ -20,6 +20,7 @@ from tests.support.bulk_rounds import TOMORROW
 pytestmark = pytest.mark.usefixtures("api")
 
 
+@pytest.mark.slow
 def test_an_error_without_dead_jobs_is_listed_and_marked_as_known(run: Run, api_store: SyncStore) -> None:
     queue = ("--queue", "cli.known")
     run("dlq", "retry", kill(api_store, "cli.known"))

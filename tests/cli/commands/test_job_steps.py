@@ -9,6 +9,7 @@ from tests.support.live_queue import LiveQueue
 from tests.support.steps import save, start, steps_of, suspend
 
 
+@pytest.mark.slow
 def test_steps_are_listed_and_a_signal_is_sent(run, api):
     with LiveQueue(api.redis_url, "cli.signalled") as queue:
         job = start(queue)

@@ -49,6 +49,7 @@ def serving(servicer: QueueServiceServicer) -> Iterator[str]:
     server.stop(None).wait()
 
 
+@pytest.mark.slow
 def test_the_gateways_counts_agree_with_the_generators_to_the_job(
     run: Run, api: Api, api_store: SyncStore, processes: Callable[..., Process]
 ) -> None:

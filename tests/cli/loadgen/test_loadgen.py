@@ -21,6 +21,7 @@ from tests.support.leaseforge_processes import LEASEFORGE
 UNDERWAY = (JobState.READY, JobState.RUNNING, JobState.SCHEDULED, JobState.RETRYING)
 
 
+@pytest.mark.slow
 def test_the_servers_counts_agree_with_the_generators_to_the_job(
     run: Run, api: Api, api_store: SyncStore, processes: Callable[..., Process]
 ) -> None:

@@ -25,6 +25,8 @@ from tests.support.secure_redis import secure_url
 from tests.support.waiting import eventually
 from tests.worker.workers import a_worker, counts, enqueue, many
 
+pytestmark = pytest.mark.slow
+
 OPERATIONS = "/console/operations"
 AUDIT = "/console/audit"
 RETRY_ALL = {"action": "retry", "q": "state:dead", "all": "1"}
@@ -83,7 +85,6 @@ async def states(store: Store, ids: list[str]) -> list[str]:
     return [(await store.run(get_job(job_id, with_deleted=True))).state for job_id in ids]
 
 
-@pytest.mark.slow
 async def test_ten_are_retried_first_and_the_result_counts_every_job(operator: Visitor, store: Store) -> None:
     await dead(store, 23)
     path = await prepare(operator)

@@ -19,6 +19,8 @@ from leaseforge_auth.audit.search import Filter, search
 from tests.api.support import claim_job, claim_next, kill_job, settle
 from tests.console.browsing import Visitor, hidden_fields, words
 
+pytestmark = pytest.mark.slow
+
 
 async def ready(store: Store) -> str:
     job = new_job("echo", {"a": 1}, queue="mail")

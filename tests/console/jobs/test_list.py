@@ -47,6 +47,7 @@ async def next_page(visitor: Visitor, page: str) -> str:
     return (await visitor.get(unescape(path))).text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("q", "names", "text", "is_live"),
     [

@@ -43,6 +43,7 @@ async def test_stuck_job_is_first_and_only_operators_get_actions(operator, viewe
     assert (await viewer.post(f"/console/jobs/{stuck.id}/stack")).status_code == 403
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("silent_s", "left_s", "state"),
     [(19, 41, "Running"), (35, 25, "Not renewed"), (35, 59, "Running"), (1, 2, "Running"), (65, -5, "Lease expired")],

@@ -31,6 +31,7 @@ def waiting(queue, kind, name="wait", **wait):
     return job.id, f"/console/jobs/{job.id}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "label", "answers"),
     [
@@ -188,6 +189,7 @@ async def test_history_numbers_the_failures_of_each_step_from_one(operator, queu
     assert text.index("Attempt 2 ") < text.index(" charge ") < text.rindex("Attempt 1 ") < text.index("Next attempt")
 
 
+@pytest.mark.slow
 async def test_a_thousand_steps_collapse_to_a_link_that_opens_their_pages(operator, queue):
     job = start(queue)
     for number in range(1, MAX_STEPS + 1):

@@ -1,6 +1,7 @@
 """A caller who is limited to a guarded queue cannot run the task of another queue, through any entrance."""
 
 import grpc
+import pytest
 
 from leaseforge import task
 from leaseforge.core.queries.jobs import list_jobs
@@ -13,6 +14,8 @@ from tests.console.conftest import _clean, operator, stranger, visit  # noqa: F4
 from tests.control.actions.limited import create_token
 from tests.support.secure_redis import secure_url
 from tests.worker.workers import a_worker, all_ended
+
+pytestmark = pytest.mark.slow
 
 
 async def test_the_task_of_another_queue_does_not_run(operator, store, redis_url):  # noqa: F811

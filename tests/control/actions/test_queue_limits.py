@@ -42,6 +42,8 @@ from tests.support.invalid_data import store_unchecked_job
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import save, start, start_children, suspend
 
+pytestmark = pytest.mark.slow
+
 SECRET = "zq4711"
 """In payloads, results and search fields of all furnished queues. Callers here are limited to `mail` and `shop.*`."""
 OWN = ["mail", "shop.*"]
@@ -146,7 +148,6 @@ def test_every_route_is_classified():
     assert [str(route) for route in changes if not route.opt.get(ANY_IDENTITY)] == [], "add a rule to the catalog"
 
 
-@pytest.mark.slow
 async def test_no_route_shows_content_of_other_queues(root, subjects, store, redis_url, subtests):
     for route in READS:
         if route.template == "/console/live":
@@ -228,7 +229,6 @@ async def test_a_dialog_for_another_queue_says_why_it_does_not_open(root, subjec
             )
 
 
-@pytest.mark.slow
 async def test_pages_offer_only_links_and_forms_that_the_user_may_use(root, redis_url):
     limit_root(redis_url, ["other"], Role.OPERATOR)
     offered = set()

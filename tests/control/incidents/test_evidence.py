@@ -130,6 +130,7 @@ def test_a_job_that_lost_attempts_is_no_evidence_against_a_worker(redis_url, has
         assert len(queue.run(evidence._find_rescued(["w1"], [queue.job(job_id)]))) == rescued
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("max_attempts", [1, 5])
 async def test_a_worker_that_keeps_failing_while_another_completes_is_blamed(store, worker_url, max_attempts):
     async def both_have_run_jobs():
@@ -174,6 +175,7 @@ def workflow(failures: int) -> None:
     Steps().run("poll", fail_first, failures)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "failures"), [("raises", 1), ("retry_in_except", 2), ("autoretry", 2), ("workflow", 1)]
 )
@@ -190,6 +192,7 @@ async def test_failures_are_a_warning_while_their_jobs_then_complete(store, work
     assert (ON_CALL.matches(incident, incident.since), incident.remedy) == (False, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failures_of_others", [0, 1])
 async def test_a_partial_outage_is_critical(store, worker_url, failures_of_others):
     async with a_worker(worker_url, raises):

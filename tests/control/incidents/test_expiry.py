@@ -12,6 +12,8 @@ from leaseforge_control.incidents.rules import SEE_WORKERS
 from leaseforge_control.incidents.store import list_open, sync_incidents
 from tests.api.support import evaluate_incidents, expire_jobs
 
+pytestmark = pytest.mark.slow
+
 DAY_S = 86_400
 
 

@@ -25,6 +25,8 @@ from tests.support import eventually
 from tests.support.secure_redis import secure_url
 from tests.worker.workers import a_worker
 
+pytestmark = pytest.mark.slow
+
 RULE = AlertRule("on-call", "Slack", b"", AlertFilter())
 OLD_ERROR, NEW_ERROR = "ConnectionError: no route to the provider", "KeyError: account"
 

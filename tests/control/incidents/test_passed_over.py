@@ -18,6 +18,8 @@ from tests.console import sample
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def mail(redis_url, monkeypatch):

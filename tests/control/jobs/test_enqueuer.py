@@ -26,6 +26,8 @@ from leaseforge_control.jobs.enqueuer import Accepted, Enqueuer
 from tests.api.conftest import Client
 from tests.support import eventually, free_port
 
+pytestmark = pytest.mark.slow
+
 
 class WatchedStore(Store):
     """Remembers the enqueue calls it sends, and keeps them back while `gate` is not set."""

@@ -29,6 +29,7 @@ def test_unbound_task_stores_its_positions_in_a_field_that_old_workers_ignore(cl
     assert client.job(invoice.delay(order=7).id).payload == b'{"order":7,"$leaseforge":{"by_position":0}}'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_positions", [False, True])
 @pytest.mark.parametrize(
     ("retry", "expected"),

@@ -99,6 +99,7 @@ def test_retry_that_changes_only_options_or_headers_keeps_the_steps(app, client)
     assert (result.get(), charges, client.job(result.id).options.timeout) == (1, ["charged"], 60)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_removed", [False, True], ids=["task sees the stamp", "task_prerun removes it"])
 @pytest.mark.parametrize(
     ("retry", "charges"),
@@ -174,6 +175,7 @@ def test_plain_retry_with_a_stamp_is_like_one_without(app, client):
     assert (result.state, client.job(result.id).attempts, seen) == ("SUCCESS", 5, [[1]] * 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "given", "declared", "stored"),
     [
@@ -337,6 +339,7 @@ def crawl(app, request):
     return crawl
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "options", "jobs"),
     [({"number": 2}, {}, 1), ({"site": "b"}, {}, 2), ({}, {"tags": ["again"]}, 2), ({}, {"queue": "slow"}, 2)],

@@ -24,6 +24,7 @@ def fail(queue, job, delay_ms=60_000, **details):
     return job.id
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", ["retrying", "ready", "held"])
 @pytest.mark.parametrize("payload", [2, "x" * 20_000], ids=["small", "large"])
 async def test_edited_job_runs_first_in_its_line_and_keeps_its_failures_and_steps(client, live_queue, state, payload):

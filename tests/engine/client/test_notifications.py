@@ -22,6 +22,8 @@ from tests.support import eventually
 from tests.support.live_queue import LiveQueue
 from tests.support.waiting import eventually_sync
 
+pytestmark = pytest.mark.slow
+
 WITHIN_S = 30
 
 
@@ -154,7 +156,6 @@ async def test_tasks_share_one_subscription_which_closes_with_the_client(live_qu
     await eventually(lambda: live_queue.raw.pubsub_numsub(channel)[0][1] == 0)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_polling")
 @pytest.mark.filterwarnings("ignore:This process.*is multi-threaded:DeprecationWarning")
 def test_a_forked_child_has_its_own_subscription(live_queue: LiveQueue) -> None:

@@ -30,6 +30,8 @@ from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue, settlement
 from tests.support.memory import fill_to, sweep_all
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def line(queue, monkeypatch):  # noqa: F811

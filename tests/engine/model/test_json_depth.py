@@ -18,6 +18,7 @@ def test_128_levels_pass_and_129_do_not(start, end, innermost, is_refused):
     assert is_too_deep((start * 64 + innermost + end * 64).encode()) is is_refused
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("depth", [30, 65, 127, 128, 129, 130])
 def test_the_check_agrees_with_a_parser(chance, depth):
     for _ in range(10):

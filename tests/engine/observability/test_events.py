@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
+
 from leaseforge.observability import log_events
 
 ROOT = Path(__file__).parents[3]
@@ -85,6 +87,7 @@ def test_every_event_is_written_somewhere() -> None:
     assert set(EVENTS) - words == set()
 
 
+@pytest.mark.slow
 def test_code_logs_events_only_as_the_document_says() -> None:
     found, listed = list(lines()), rows()
     assert len(found) > 60

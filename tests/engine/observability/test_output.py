@@ -13,6 +13,8 @@ from contextlib import ExitStack
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 START = """
 import os, sys, threading, structlog
 from leaseforge.observability import output
@@ -91,7 +93,6 @@ def test_a_slow_reader_loses_nothing(run: Run) -> None:
 
 
 @pytest.mark.linux
-@pytest.mark.slow
 @pytest.mark.parametrize("system", ["this system", "older Linux", "conda's Python"])
 def test_a_slow_reader_of_a_socket_counts_as_progress(system: str) -> None:
     ours, theirs = socket.socketpair()
@@ -306,7 +307,6 @@ def test_a_finalizer_can_wait_for_the_caller_at_any_line_of_the_writing_thread(r
     assert child.wait(30) == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("run", ["only blocking writes"], indirect=True)
 def test_a_task_that_holds_the_gil_costs_no_line(run: Run) -> None:
     child = run("""

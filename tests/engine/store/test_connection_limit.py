@@ -15,7 +15,7 @@ from tests.support.raw_client import raw_client
 from tests.support.waiting import eventually
 from tests.worker.workers import a_worker, ended, enqueue
 
-pytestmark = pytest.mark.one_server
+pytestmark = [pytest.mark.slow, pytest.mark.one_server]
 
 
 @pytest.fixture

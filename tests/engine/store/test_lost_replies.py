@@ -238,6 +238,7 @@ SCENARIOS: dict[Scenario, set[str]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
 async def test_a_call_whose_reply_was_lost_is_safe_to_repeat(
     kind: str, scenario: Scenario, live_queue: LiveQueue, proxy: Proxy

@@ -19,6 +19,8 @@ from tests.support.proxy import Proxy, never
 from tests.support.servers import chosen_binary
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
+
 READY = "lf:{default}:ready"
 
 

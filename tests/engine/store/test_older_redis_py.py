@@ -15,6 +15,8 @@ from tests.engine.store.any_store import open_store
 from tests.engine.store.test_new_primary import READY, enqueue, lose_replicas, move, site  # noqa: F401 -- a fixture
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def older_redis_py(monkeypatch):

@@ -14,6 +14,7 @@ from tests.support.live_queue import LiveQueue
 PROTOCOLS = [2, 3]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 async def test_the_async_store_answers_alike(redis_url: str, sync_store: SyncStore, protocol: int) -> None:
     async with connect(f"{redis_url}?protocol={protocol}") as store:
@@ -22,6 +23,7 @@ async def test_the_async_store_answers_alike(redis_url: str, sync_store: SyncSto
     assert said == sync_store.run(core_flow("flow-b"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_the_sync_store_answers_alike(redis_url: str, sync_store: SyncStore, protocol: int) -> None:
     with connect_sync(f"{redis_url}?protocol={protocol}") as store:

@@ -12,6 +12,8 @@ from leaseforge.model.validation import new_job
 from tests.engine.store.any_store import AnyStore
 from tests.support.live_queue import LEASE_MS, LiveQueue
 
+pytestmark = pytest.mark.slow
+
 
 async def test_a_flush_between_calls_is_not_noticed(door: AnyStore, live_queue: LiveQueue) -> None:
     for number in range(3):

@@ -166,6 +166,7 @@ def fail_in_child() -> None:
     raise ValueError
 
 
+@pytest.mark.slow
 def test_report_of_a_dead_isolated_job_has_the_values(client, redis_url, monkeypatch):
     seen = []
     logger = logging.getLogger("leaseforge.dead_jobs")

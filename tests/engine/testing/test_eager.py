@@ -224,6 +224,7 @@ def test_steps_are_not_replayed_between_each_other_and_keep_their_results_in_a_r
     assert events == ["start", "a", "b", "start"]
 
 
+@pytest.mark.slow
 def test_children_run_and_sleeps_do_not_wait():
     @task
     async def flow():
@@ -411,6 +412,7 @@ sentry_sdk.capture_message(f"precision {decimal.getcontext().prec}")
 """
 
 
+@pytest.mark.slow
 def test_changes_to_the_copied_variables_do_not_reach_the_caller(processes, tmp_path):
     process = processes([sys.executable, "-c", SENTRY_SETUP + SENTRY_CALLER], cwd=tmp_path, env={"LOG_EVENTS": "1"})
 

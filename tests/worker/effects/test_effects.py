@@ -27,7 +27,7 @@ from tests.worker.effects.operators import FAILED, OPEN, Operator
 from tests.worker.effects.programs import NEXT_PAGE, QUEUES, Application, generate
 from tests.worker.workers import a_worker
 
-pytestmark = pytest.mark.one_server
+pytestmark = [pytest.mark.slow, pytest.mark.one_server]
 
 PAST = datetime(2020, 1, 1, tzinfo=UTC)
 ACTIONS_PER_FAMILY = 6
@@ -169,7 +169,6 @@ async def test_no_stored_step_runs_again_and_every_job_ends(redis_url, redis_cli
         audit_all(redis_client, queue)
 
 
-@pytest.mark.slow
 async def test_each_page_stores_its_follow_ups_once_despite_kills_and_lost_replies(redis_url, processes, tmp_path):
     """More workers die than one page would survive."""
     with proxied(redis_url) as (proxy, url):

@@ -27,7 +27,7 @@ from tests.worker import isolated_tasks as tasks
 from tests.worker.builders import claimed
 from tests.worker.runner import Runner
 
-pytestmark = pytest.mark.linux
+pytestmark = [pytest.mark.slow, pytest.mark.linux]
 
 Run = Callable[..., Runner]
 
@@ -95,7 +95,6 @@ async def test_handlers_run_one_after_the_other_in_a_process_of_their_own(runnin
     assert runner.attempts.child_processes == 1
 
 
-@pytest.mark.slow
 async def test_as_many_children_as_jobs_at_once_and_nothing_open_but_their_own(running: Run, tmp_path: Path) -> None:
     runner = running(tasks.looks, tasks.who, slots=3)
     with (tmp_path / "secret").open("wb") as secret:
@@ -113,7 +112,6 @@ async def test_as_many_children_as_jobs_at_once_and_nothing_open_but_their_own(r
     assert (await result(runner, "who"))["pid"] in pids
 
 
-@pytest.mark.slow
 async def test_few_children_start_at_a_time_and_serve_all_that_wait(running: Run) -> None:
     runner = running(tasks.who, slots=10)
 
@@ -164,7 +162,6 @@ async def test_a_payload_is_read_in_the_child(shared: Runner) -> None:
     assert (settlement.error_kind, settlement.permanent) == ("bad_payload", "bad_payload")
 
 
-@pytest.mark.slow
 async def test_the_death_of_a_child_is_a_crash_of_its_job_alone(running: Run, tmp_path: Path) -> None:
     runner = running(tasks.dies, tasks.looks, tasks.who)
     beside = runner.start("looks", quoted(tmp_path / "beside"))
@@ -189,7 +186,6 @@ async def test_the_death_of_a_child_is_a_crash_of_its_job_alone(running: Run, tm
     assert (await result(runner, "who"))["runs"] == 1
 
 
-@pytest.mark.slow
 async def test_a_child_that_cuts_itself_off_is_killed(running: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(process, "_LAST_MESSAGES_S", 0.05)
     settlement = await running(tasks.shuts_its_mouth).settlement("shuts_its_mouth")
@@ -197,7 +193,6 @@ async def test_a_child_that_cuts_itself_off_is_killed(running: Run, monkeypatch:
     assert (settlement.outcome, settlement.error_kind) == (Outcome.CRASH, "connection_lost")
 
 
-@pytest.mark.slow
 async def test_too_much_memory_is_a_failure_and_the_next_job_gets_a_fresh_process(running: Run) -> None:
     runner = running(tasks.eats_memory)
 
@@ -209,7 +204,6 @@ async def test_too_much_memory_is_a_failure_and_the_next_job_gets_a_fresh_proces
     assert first != second
 
 
-@pytest.mark.slow
 async def test_memory_that_attempts_leave_behind_ends_their_process(running: Run) -> None:
     runner = running(tasks.leaks)
 
@@ -219,7 +213,6 @@ async def test_memory_that_attempts_leave_behind_ends_their_process(running: Run
     assert pids == sorted(pids, key=pids.index)
 
 
-@pytest.mark.slow
 async def test_processor_time_is_counted_again_for_each_job(running: Run) -> None:
     runner = running(tasks.eats_cpu)
 
@@ -231,7 +224,6 @@ async def test_processor_time_is_counted_again_for_each_job(running: Run) -> Non
     assert "more than 1 s" in settlement.error_message
 
 
-@pytest.mark.slow
 @pytest.mark.linux
 async def test_job_gets_its_processor_time_in_a_process_whose_cpu_clocks_differ(running: Run) -> None:
     runner = running(tasks.makes_cpu_clocks_differ, tasks.eats_cpu)
@@ -273,7 +265,6 @@ async def test_a_handler_that_checks_for_a_stop_ends_and_keeps_its_process(
         ("holds_the_interpreter", "Child process, holding the GIL (most"),
     ],
 )
-@pytest.mark.slow
 async def test_one_that_does_not_listen_shows_its_stack_and_is_interrupted_or_killed(
     running: Run, tmp_path: Path, name: str, title: str
 ) -> None:
@@ -302,7 +293,6 @@ async def test_one_that_does_not_listen_shows_its_stack_and_is_interrupted_or_ki
     assert (runner.attempts.stopper.abandoned, runner.slots_exhausted, runner.attempts.child_processes) == (0, 0, 0)
 
 
-@pytest.mark.slow
 async def test_a_job_whose_child_is_still_starting_has_not_begun(running: Run, tmp_path: Path) -> None:
     runner = running(tasks.waits, tasks.who)
     job = runner.start("waits", quoted(tmp_path / "began"), options=Options(timeout_ms=10))
@@ -320,7 +310,6 @@ async def test_a_job_whose_child_is_still_starting_has_not_begun(running: Run, t
 
 
 @pytest.mark.parametrize("how", ["killed", "died"])
-@pytest.mark.slow
 async def test_a_handlers_subprocess_ends_with_its_process(running: Run, tmp_path: Path, how: str) -> None:
     runner = running(tasks.has_children)
     job = runner.start("has_children", quoted(tmp_path / "began"))
@@ -420,7 +409,6 @@ async def test_a_program_makes_tasks_of_importable_functions(running: Run) -> No
     assert await result(running(task(name="shout", isolate=True)(tasks.bare)), "shout", "hi") == "HI"
 
 
-@pytest.mark.slow
 async def test_a_lease_that_may_be_over_is_seen_and_one_that_is_renewed_is_not(running: Run, tmp_path: Path) -> None:
     runner = running(tasks.sees_risk)
     job = ClaimedJob(
@@ -446,7 +434,6 @@ async def test_a_lease_that_may_be_over_is_seen_and_one_that_is_renewed_is_not(r
     assert time.monotonic() >= last + 3.0
 
 
-@pytest.mark.slow
 async def test_a_child_that_has_nothing_to_do_goes(running: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pool, "IDLE_S", 0.05)
     runner = running(tasks.who)
@@ -457,7 +444,6 @@ async def test_a_child_that_has_nothing_to_do_goes(running: Run, monkeypatch: py
     assert (await result(runner, "who"))["pid"] != pid
 
 
-@pytest.mark.slow
 async def test_an_idle_child_that_is_killed_is_replaced(running: Run) -> None:
     runner = running(tasks.who)
     pid = (await result(runner, "who"))["pid"]
@@ -468,7 +454,6 @@ async def test_an_idle_child_that_is_killed_is_replaced(running: Run) -> None:
     assert (await result(runner, "who"))["runs"] == 1
 
 
-@pytest.mark.slow
 async def test_signals_that_a_terminal_or_a_service_manager_sends_to_all_are_for_the_worker(
     shared: Runner, tmp_path: Path
 ) -> None:
@@ -485,7 +470,6 @@ async def test_signals_that_a_terminal_or_a_service_manager_sends_to_all_are_for
     assert settlement.outcome is Outcome.RELEASE
 
 
-@pytest.mark.slow
 async def test_a_worker_that_closes_leaves_no_process(running: Run, tmp_path: Path) -> None:
     runner = running(tasks.who, tasks.deaf)
     runner.start("deaf", quoted(tmp_path / "began"))

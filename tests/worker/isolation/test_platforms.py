@@ -13,6 +13,8 @@ from tests.support.leaseforge_processes import start_worker
 from tests.worker import isolated_tasks as tasks
 from tests.worker.workers import ended, enqueue
 
+pytestmark = pytest.mark.slow
+
 LIKE_MACOS = """
 import os, resource, select, signal, socket, sys, time
 MISSING = {
@@ -48,7 +50,6 @@ def hangs(): time.sleep(600)
 """
 
 
-@pytest.mark.slow
 async def test_a_worker_runs_without_the_calls_that_macos_lacks(store, processes, redis_url, tmp_path):
     (tmp_path / "sitecustomize.py").write_text(LIKE_MACOS)
     (tmp_path / "shop.py").write_text(TASKS)

@@ -34,6 +34,7 @@ def test_frames_of_libraries_are_skipped(module: str, path: str, is_own: bool) -
     assert failure_from(raised.value, work).frame.partition(":")[0] == (module if is_own else __name__)
 
 
+@pytest.mark.slow
 async def test_frame_and_release_of_an_isolated_task_reach_redis(store: Store, redis_url: str) -> None:
     async with a_worker(redis_url, isolated_tasks.parses, release="1.4.2"):
         [job_id] = await enqueue(store, new_job("parses", "{", max_attempts=1))

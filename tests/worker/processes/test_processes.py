@@ -23,7 +23,7 @@ from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode
 from tests.support import Process, eventually_sync, free_port
 
-pytestmark = pytest.mark.linux
+pytestmark = [pytest.mark.slow, pytest.mark.linux]
 
 Start = Callable[..., Process]
 STARTS_WITHIN_S = 60.0
@@ -205,7 +205,6 @@ def test_all_processes_work_serve_metrics_and_drain_after_one_signal(parent: Cal
     assert not any(map(is_alive, pids))
 
 
-@pytest.mark.slow
 def test_a_second_signal_ends_all_at_once(parent: Callable[..., Parent]) -> None:
     running = parent(2, "--concurrency", "1")
     held = running.start_holding(2)
@@ -221,7 +220,6 @@ def test_a_second_signal_ends_all_at_once(parent: Callable[..., Parent]) -> None
     assert {running.job(job_id).state for job_id in held} == {JobState.RUNNING}  # recovered when the lease ends
 
 
-@pytest.mark.slow
 def test_a_killed_process_is_started_again(parent: Callable[..., Parent]) -> None:
     running = parent(2)
     before = running.pids()
@@ -241,7 +239,6 @@ def test_a_killed_process_is_started_again(parent: Callable[..., Parent]) -> Non
     assert running.process.wait() == ExitCode.OK  # an old crash is no part of the status
 
 
-@pytest.mark.slow
 def test_parent_records_signal_and_stack_of_a_crash(parent: Callable[..., Parent], sync_store: SyncStore) -> None:
     running = parent(2)
     eventually_sync(lambda: len(running.pids()) == 2, within_s=20)
@@ -271,7 +268,6 @@ def test_a_killed_parent_leaves_processes_that_drain_and_go(parent: Callable[...
     assert running.workers() == []
 
 
-@pytest.mark.slow
 def test_a_process_an_operator_stops_stays_away_and_the_others_go_on(
     parent: Callable[..., Parent], sync_store: SyncStore
 ) -> None:
@@ -302,7 +298,6 @@ def test_a_process_an_operator_stops_stays_away_and_the_others_go_on(
         ),
     ],
 )
-@pytest.mark.slow
 def test_a_startup_error_is_printed_once_and_keeps_its_exit_code(
     command: Start, arguments: list[str], env: dict[str, str], code: ExitCode, said: str
 ) -> None:

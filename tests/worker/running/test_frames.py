@@ -72,6 +72,7 @@ def read_at_each_allocation(read):
     assert gc.isenabled()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("read", [show, interrupt])
 def test_a_stack_is_read_whole_although_its_thread_moves_on(read):
     process = multiprocessing.get_context("spawn").Process(target=read_at_each_allocation, args=[read])  # it may crash

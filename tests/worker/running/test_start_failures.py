@@ -63,6 +63,7 @@ async def registered(store: Store, worker, state: WorkerState = WorkerState.RUNN
     await until(has_state)
 
 
+@pytest.mark.slow
 async def test_no_job_fails_beside_a_healthy_worker(store: Store, redis_url: str, refused: str, monkeypatch) -> None:
     monkeypatch.setattr(start_backoff, "FIRST_S", 600)
     monkeypatch.setattr(start_backoff, "LONGEST_S", 600)
@@ -97,6 +98,7 @@ async def test_a_lone_worker_fails_the_job(store: Store, redis_url: str, refused
     assert job.error.kind == ("RuntimeError" if refused == "in_thread" else "child_not_started")
 
 
+@pytest.mark.slow
 async def test_quiet_workers_and_those_of_other_queues_do_not_count(store: Store, redis_url: str, monkeypatch) -> None:
     refuse_threads(monkeypatch, "handler-")
     async with (

@@ -168,6 +168,7 @@ async def test_a_blocked_thread_is_abandoned_after_the_stop_timeout_and_interrup
     assert steps == ["before"]
 
 
+@pytest.mark.slow
 async def test_an_interruption_never_reaches_the_next_job_of_the_thread(running):
     @task
     def short(ctx, turns: int):

@@ -11,6 +11,8 @@ import pytest
 from leaseforge import App, Worker, task
 from tests.worker.workers import a_worker, ended, enqueue, many
 
+pytestmark = pytest.mark.slow
+
 customer = contextvars.ContextVar("customer", default=None)
 
 

@@ -10,6 +10,8 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.model.limits import MAX_RECOVERIES
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 
 def claim_again(queue: LiveQueue, job_id: str) -> Claim:
     queue.make_due(job_id)

@@ -124,6 +124,7 @@ def test_a_whole_bulk_sent_again_changes_nothing(live_queue: LiveQueue) -> None:
     assert {one.answer for one in again} == {ResultCode.DUPLICATE}
 
 
+@pytest.mark.slow
 def test_a_thousand_jobs_in_one_call_keep_their_order_and_leave_one_token(live_queue: LiveQueue) -> None:
     jobs = [new_job("work", queue=live_queue.name) for _ in range(limits.MAX_BULK)]
 

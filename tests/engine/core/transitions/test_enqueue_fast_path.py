@@ -44,6 +44,7 @@ def run_on_empty_queue(live_queue: LiveQueue, call: Call[Any], meta: dict[str, s
     return reply, written
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sizes", [[2], [0, 64, 65, 16_384], [2] * 1000], ids=len)
 @pytest.mark.parametrize("creator", [None, "ada"])
 def test_the_fast_path_writes_the_same_data(live_queue: LiveQueue, sizes: list[int], creator: str | None) -> None:

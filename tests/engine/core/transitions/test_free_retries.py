@@ -1,7 +1,11 @@
 """Failures that are the worker's fault do not use up a job's attempts, up to a limit."""
 
+import pytest
+
 from leaseforge.core.transitions.job_actions import promote_call, retry_call
 from leaseforge.core.transitions.worker import Outcome
+
+pytestmark = pytest.mark.slow
 
 START_FAILURE = {"error_kind": "child_not_started", "max_attempts": 1, "is_free_retry": True, "is_start_failure": True}
 

@@ -15,6 +15,8 @@ from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.limits import MAX_PAUSED_KEYS
 from tests.support.audit import audit_all
 
+pytestmark = pytest.mark.slow
+
 INTERVAL_MS = 100_000
 
 

@@ -14,6 +14,8 @@ from tests.support.audit import audit_all
 from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 ORDERED = {"key": "acme", "ordered": True}
 LINE = "slots:acme\norder"
 BLOCKED = "slots:\nblocked"

@@ -109,6 +109,7 @@ def test_a_purge_repeated_removes_nothing_more(live_queue: LiveQueue) -> None:
         assert purge(live_queue, info) == 0
 
 
+@pytest.mark.slow
 def test_six_hundred_jobs_over_several_priorities_go_in_chunks_around_those_that_stay(live_queue: LiveQueue) -> None:
     kept, later = [], []
     for priority in (7, 0, -7):
@@ -160,6 +161,7 @@ def test_a_bad_queue_name_is_refused(live_queue: LiveQueue) -> None:
         live_queue.run(purge_queue("no queue", sequence=1, as_of_ms=1))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_held", [False, True], ids=["ready", "held"])
 def test_line_that_runs_during_a_purge_has_no_gap(live_queue: LiveQueue, is_held: bool) -> None:
     ids = live_queue.add_many(450, key="acme", ordered=True)
@@ -205,6 +207,7 @@ def test_new_turn_of_an_ordered_job_does_not_change_whether_it_is_purged(
     assert live_queue.raw.hget(live_queue.key(f"job:{second}"), "state") == (b"deleted" if is_counted else b"ready")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line_length", [2, 4])
 @pytest.mark.parametrize("newer_keys", [0, 3, 450])
 def test_counted_jobs_are_purged_after_new_turns_among_newer_jobs(

@@ -13,6 +13,8 @@ from leaseforge.model.jobs import JobState
 from tests.support import eventually_sync
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 UNTIL_NOW = 2**50
 
 

@@ -10,6 +10,8 @@ from leaseforge.core.transitions.queue_actions import configure_queue, purge_que
 from leaseforge.core.transitions.worker import Outcome
 from tests.support.audit import audit_all
 
+pytestmark = pytest.mark.slow
+
 
 def held_flood(queue, jobs=30, limit=1):
     """Returns the jobs of a flood, and the claims of those that run. The others are held."""

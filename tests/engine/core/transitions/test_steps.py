@@ -210,6 +210,7 @@ def test_early_signals_are_limited_and_a_wait_takes_its_own(live_queue: LiveQueu
     assert live_queue.run(signal_job(job.id, "one more", b"1")) is ResultCode.OK
 
 
+@pytest.mark.slow
 def test_no_signal_is_lost_that_races_the_suspension(live_queue: LiveQueue) -> None:
     live_queue.add_many(500)
     jobs = [job for _ in range(5) for job in live_queue.claim(100)]

@@ -78,6 +78,7 @@ def test_a_foreign_key_among_the_queues_own_is_noticed_before_anything_is_writte
     put_back(live_queue, name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("script", "name"), [pair for pair in KEYS if pair[1] in ("counts", "wake")])
 def test_keys_that_only_count_or_wake_do_not_block_a_transition(live_queue: LiveQueue, script: str, name: str) -> None:
     call = call_of(script, live_queue)

@@ -17,6 +17,8 @@ from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue, replies_lost
 from tests.support.steps import save, start
 
+pytestmark = pytest.mark.slow
+
 LEADS_TO = {
     BulkAction.RETRY: JobState.READY,
     BulkAction.REQUEUE: JobState.READY,

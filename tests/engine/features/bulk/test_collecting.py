@@ -23,6 +23,8 @@ from leaseforge.model.validation import new_job
 from tests.support.bulk_rounds import Runner, order
 from tests.support.live_queue import LiveQueue, replies_lost
 
+pytestmark = pytest.mark.slow
+
 ACTION_OF = {
     JobState.DELETED: BulkAction.RESTORE,
     JobState.SCHEDULED: BulkAction.CANCEL,

@@ -19,6 +19,8 @@ from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import HOUR_MS, start, start_children
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def runner(live_queue):

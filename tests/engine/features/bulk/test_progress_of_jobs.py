@@ -41,6 +41,7 @@ def marks(queue, operation):
     return queue.raw.scard(queue.key(f"bulk:{operation.id}:seen"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["cancel", "delete", "reschedule", "reprioritise", "move"])
 @pytest.mark.parametrize("progress", PROGRESS)
 def test_job_that_went_on_by_itself_is_changed(live_queue, runner, action, progress):
@@ -188,6 +189,7 @@ def test_jobs_that_a_claim_holds_during_the_count_are_counted(live_queue, runner
     assert runner.chosen(operation) == ids[::-1]
 
 
+@pytest.mark.slow
 def test_count_ends_while_jobs_retry_faster_than_it_reads(live_queue, runner):
     ids = bring(live_queue, JobState.RETRYING, 150)
     operation = runner.create("cancel", queue=live_queue.name)

@@ -43,6 +43,7 @@ def test_acknowledged_writes_survive_a_killed_server(tmp_path: Path) -> None:
             assert client.llen("written") == 200
 
 
+@pytest.mark.slow
 def test_each_write_is_in_the_file_before_its_reply(tmp_path: Path) -> None:
     """It writes for over a second, because Redis's default delays writes only during the fsync of each second."""
     with EmbeddedServer(tmp_path / "data") as server, redis.Redis.from_url(server.url) as client:

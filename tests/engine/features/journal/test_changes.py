@@ -17,6 +17,8 @@ from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 
 def fill_stream(live_queue: LiveQueue, entries: int = MIN_JOURNAL_ENTRIES) -> None:
     """Adds entries that name no job."""

@@ -3,7 +3,11 @@
 import subprocess
 import sys
 
+import pytest
+
 from leaseforge.model.packages import install_command
+
+pytestmark = pytest.mark.slow
 
 WITHOUT_ASYNCPG = "import sys; sys.modules['asyncpg'] = None; "
 

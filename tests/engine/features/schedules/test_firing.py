@@ -116,6 +116,7 @@ def race(timeline: Timeline, when: Schedule, draw: random.Random) -> None:
             workers.remove(worker)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 25))])
 @pytest.mark.parametrize(
     ("cron", "day", "times_in_utc"),

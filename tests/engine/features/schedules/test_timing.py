@@ -80,6 +80,7 @@ def test_step_beyond_its_field_warns_and_is_described_as_it_runs(cron: str, mean
     )
 
 
+@pytest.mark.slow
 def test_no_cron_line_raises_anything_but_bad_input() -> None:
     draw = random.Random(0)
     values = ["*", "0", "1", "5", "7", "12", "31", "90", "L", "LW", "5L", "sun", "SAT", "feb", "9" * 30]

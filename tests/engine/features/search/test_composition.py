@@ -1,10 +1,14 @@
 """The composition of a queue."""
 
+import pytest
+
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.features.search.composition import SAMPLE_SIZE, Share, get_composition
 from leaseforge.model.jobs import JobState
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_small_queue_is_counted_exactly_and_by_state(live_queue: LiveQueue) -> None:

@@ -4,6 +4,8 @@ import uuid
 from dataclasses import replace
 from typing import Any
 
+import pytest
+
 from leaseforge import Client, Context, Worker, task
 from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.core.transitions.enqueue import enqueue_jobs
@@ -13,6 +15,8 @@ from leaseforge.features.search.family import get_family
 from leaseforge.model.jobs import NewJob, Parent
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
+
+pytestmark = pytest.mark.slow
 
 
 @task(queue="orders")

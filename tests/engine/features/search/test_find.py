@@ -303,6 +303,7 @@ def test_pages_of_far_more_queues_than_a_page_has_rows_hold_each_job_once_and_in
     live_queue.raw.flushdb()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leaving", [1, 3, 20])
 def test_jobs_removed_during_a_read_hide_no_others(live_queue: LiveQueue, leaving: int) -> None:
     ids = spread(live_queue, queues=24, each=4)

@@ -37,6 +37,7 @@ def test_terms_are_grouped_into_conditions(text: str, conditions: list[Condition
     assert list(parse_query(text).conditions) == conditions
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.builds(Term, st.sampled_from(["", "tag", "order"]), AWKWARD, st.sampled_from(["", "-", "+"])), max_size=4
@@ -48,6 +49,7 @@ def test_the_text_of_a_query_gives_the_same_query(terms: list[Term]) -> None:
     assert parse_query(str(query)) == parse_stored_query(str(query)) == query
 
 
+@pytest.mark.slow
 def test_any_text_is_read_or_refused_as_bad_input() -> None:
     rng = random.Random(1)
     pieces = [*" \n\"'\\:-+aA1<.\0\ud800\u0308\u2013\u201c\u201d\ufeff", " OR ", "2h", "..", "9999-12-31"]

@@ -13,6 +13,8 @@ from leaseforge_cli.commands.acl import user_rules
 from tests.engine.features.search.test_find import found
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _small_pages(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,6 +7,8 @@ import pytest
 from leaseforge.features.statistics.history import BucketSize, roll_up_call
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def now(live_queue: LiveQueue) -> int:

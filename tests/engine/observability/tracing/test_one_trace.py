@@ -16,7 +16,7 @@ from tests.engine.observability.tracing.conftest import (
 )
 from tests.support import eventually_sync
 
-pytestmark = pytest.mark.usefixtures("worker")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("worker")]
 
 
 def test_a_successful_job_is_a_child_of_the_callers_span(installation: Installation, collector: Collector) -> None:

@@ -7,6 +7,8 @@ import pytest
 from tests.engine.observability.tracing.conftest import Installation, a_caller
 from tests.support import Process, eventually_sync
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_caller_who_is_not_sampled_is_not_recorded(installation: Installation, worker: Process) -> None:
     caller, recorded = a_caller(sampled=False), a_caller()

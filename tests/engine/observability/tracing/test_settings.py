@@ -58,6 +58,7 @@ def test_an_invalid_variable_of_opentelemetry_does_not_stop_the_process(monkeypa
     assert [line["event"] for line in logs] == [log_events.TRACING_OFF]
 
 
+@pytest.mark.slow
 def test_without_the_packages_the_start_says_what_to_install() -> None:
     program = """
 import sys

@@ -18,6 +18,8 @@ parallel = -n $(1) --dist loadfile --no-loadscope-reorder
 pytest = $(BIN)/pytest -m "$(2) and not soak" $(call parallel,$(1)) $(3)
 # They need Podman, so they have their own target.
 IMAGE_TESTS := tests/deploy/test_image_build.py tests/deploy/test_compose_containers.py
+# It needs Docker or a cluster.
+POD_TESTS := tests/deploy/pods/test_pods.py
 # They depend on the kind and the version of the Redis server. The soak tests depend on its failovers or its memory.
 SERVER_TESTS := $(addprefix tests/,cli cluster engine faults interleavings releases) --ignore tests/engine/celery
 SERVER_SOAK_TESTS := tests/cluster tests/faults/test_filling_redis.py
@@ -36,7 +38,7 @@ export UV_NO_PROGRESS := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: help run test test-slow test-system test-long test-all test-pythons test-kubernetes test-newest test-oldest check
-.PHONY: e2e docs test-previous screenshots bench bench-peers proto lock build images clean browser programs
+.PHONY: e2e docs test-pods test-previous screenshots bench bench-peers proto lock build images clean browser programs
 .PHONY: matrix matrix-redis matrix-redis-py matrix-secure matrix-cluster matrix-soak matrix-images
 # The groups of tests would take the cores from each other.
 .NOTPARALLEL:
@@ -80,6 +82,11 @@ test-python%: .venv/python%/.installed
 test-kubernetes: .venv/.installed-dev ## of test-system, only Kubernetes: apply all manifests to a real kube-apiserver
 	@.ci/ensure control-plane crd-models kubectl prometheus traefik
 	$(BIN)/pytest tests/deploy/test_kubernetes_*.py
+
+# docs/operations/kubernetes.md explains LEASEFORGE_TEST_CONTEXT, LEASEFORGE_TEST_OVERLAY and LEASEFORGE_TEST_WAIT.
+test-pods: .venv/.installed-test $(if $(LEASEFORGE_TEST_CONTEXT),,images) ## run the manifests in real pods, in a new kind cluster (needs Docker)
+	@.ci/ensure kubectl $(if $(LEASEFORGE_TEST_CONTEXT),,kind)
+	$(BIN)/pytest -s --tb=short $(POD_TESTS)
 
 check: .venv/.installed-dev ## lint, format, types, import rules, templates
 	$(BIN)/ruff check .
@@ -130,7 +137,7 @@ matrix-cluster: browser programs ## the functional tests and the main browser st
 matrix-soak: export LEASEFORGE_TEST_SERVER = embedded
 matrix-soak: browser programs ## on the embedded server: long runs, further seeds and sizes, the tests of the benchmarks
 	@.ci/ensure caddy
-	$(BIN)/pytest -m soak $(call parallel,$(PROCESSES)) $(addprefix --ignore ,$(IMAGE_TESTS))
+	$(BIN)/pytest -m soak $(call parallel,$(PROCESSES)) $(addprefix --ignore ,$(IMAGE_TESTS) $(POD_TESTS))
 
 matrix-images: programs ## build the images and run them with Compose (installs Podman)
 	@.ci/ensure images

@@ -72,14 +72,16 @@ class Cluster:
             name = pod["metadata"]["name"]
             self._followed_logs[name] = self.start(f"{_LOGS} --follow {name}")
 
-    def report(self) -> None:
-        """Prints the logs, the events and the state of all pods."""
+    def report(self, *namespaces: str) -> None:
+        """Prints the logs, the events and the state of all pods in these namespaces."""
         for name, follower in self._followed_logs.items():
             print(f"\n--- followed log of pod/{name}\n{follower.output()}")
-        for pod in self.run(f"{KUBECTL} get pods -o name").split():
-            print(f"\n--- log of {pod}\n{self.run(f'{KUBECTL} {_LOGS} {pod}', check=False)}")
-        for listing in ("events", "get pods -o wide"):
-            print(f"\n--- {listing}\n{self.run(f'{KUBECTL} {listing}', check=False)}")
+        for namespace in namespaces:
+            kubectl = f"kubectl -n {namespace}"
+            for pod in self.run(f"{kubectl} get pods -o name").split():
+                print(f"\n--- log of {pod}\n{self.run(f'{kubectl} {_LOGS} {pod}', check=False)}")
+            for listing in ("events", "get pods -o wide"):
+                print(f"\n--- {listing} in {namespace}\n{self.run(f'{kubectl} {listing}', check=False)}")
 
 
 def _is_ready(pod: Manifest) -> bool:

@@ -13,7 +13,7 @@ from string import Template
 
 import yaml
 
-from tests.deploy.kubernetes_rendering import KUBERNETES, NAMESPACE, Manifest, build
+from tests.deploy.kubernetes_rendering import KUBERNETES, NAMESPACE, Manifest, build, rendered
 from tests.deploy.pods.cluster import KUBECTL, WAIT_S, Cluster
 from tests.support import free_port
 from tests.support.docs import sources
@@ -36,8 +36,10 @@ def install_in_kind(folder: Path, overlay: Path) -> Iterator[tuple[Cluster, str]
     with ProcessGroup(folder) as start, ExitStack() as cleanup:
         cluster = Cluster(str(folder / "kubeconfig"), start, "kind")
         cleanup.callback(cluster.run, f"kind delete cluster --name {name}")
-        _run_lines(cluster, commands + _CREATE_NAMESPACE)
-        with _reporting_errors(cluster):
+        create_cluster, other_commands = commands.split("\n", 1)
+        _run_lines(cluster, create_cluster)
+        with _reporting_errors(cluster, "traefik", NAMESPACE):
+            _run_lines(cluster, other_commands + _CREATE_NAMESPACE)
             _deploy(cluster, overlay)
             yield cluster, f"http://127.0.0.1:{port}"
 
@@ -57,14 +59,17 @@ def install_in_context(folder: Path, overlay: Path, context: str) -> Iterator[tu
         cluster = Cluster(f"{folder / 'kubeconfig'}{os.pathsep}{callers_files}", start)
         _run_lines(cluster, _CREATE_NAMESPACE)  # fails if it exists
         cleanup.callback(cluster.run, f"kubectl delete namespace {NAMESPACE} --wait=false")
-        with _reporting_errors(cluster):
+        with _reporting_errors(cluster, NAMESPACE):
             _deploy(cluster, folder)
             yield cluster, _start_relay(cluster, folder)
 
 
 def _check_namespace(manifests: Sequence[Manifest]) -> None:
+    # Kustomize also gives a namespace to cluster-wide objects of kinds that it does not know.
+    known_kinds = {manifest["kind"] for manifest in rendered("kind")}
     for manifest in manifests:
         kind, metadata = manifest["kind"], manifest["metadata"]
+        assert kind in known_kinds, f"the overlay adds the kind {kind}, which may act outside the namespace"
         namespace = metadata["name"] if kind == "Namespace" else metadata.get("namespace")
         assert namespace == NAMESPACE, f"the overlay's {kind} {metadata['name']} is outside the namespace {NAMESPACE}"
 
@@ -98,9 +103,9 @@ def _run_lines(cluster: Cluster, commands: str) -> None:
 
 
 @contextmanager
-def _reporting_errors(cluster: Cluster) -> Iterator[None]:
+def _reporting_errors(cluster: Cluster, *namespaces: str) -> Iterator[None]:
     try:
         yield
     except Exception:
-        cluster.report()
+        cluster.report(*namespaces)
         raise

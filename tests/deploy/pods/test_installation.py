@@ -62,9 +62,11 @@ def test_a_failed_installation_is_reported_and_removed(kubernetes, tmp_path, cap
     assert created.split() == ["deployment.apps/leaseforge-worker"]
 
 
-def test_an_overlay_for_another_namespace_is_refused(tmp_path, monkeypatch):
+@pytest.mark.parametrize("entries", [{"namespace": "shop"}, {"namespace": NAMESPACE, "resources": ["issuer.yaml"]}])
+def test_an_overlay_that_reaches_outside_our_namespace_is_refused(tmp_path, monkeypatch, entries):
     monkeypatch.setenv("KUBECONFIG", os.devnull)
-    overlay = write_overlay(tmp_path / "overlay", namespace="shop")
+    overlay = write_overlay(tmp_path / "overlay", **entries)
+    (overlay / "issuer.yaml").write_text("apiVersion: cert-manager.io/v1\nkind: ClusterIssuer\nmetadata: {name: a}")
 
     with pytest.raises(AssertionError, match="outside the namespace"), install_in_context(tmp_path, overlay, "test"):
         pass
@@ -74,9 +76,8 @@ def test_kind_gets_a_new_name_and_kubeconfig_and_its_cluster_is_removed(tmp_path
     kind = tmp_path / "kind"
     kind.write_text(f'#!/bin/sh\necho "$KUBECONFIG $*" >>{tmp_path}/calls\n[ "$1" != load ]\n')
     kind.chmod(0o755)
-    programs = {"kind": kind, "kubectl": tmp_path / "kubectl"}
-    programs["kubectl"].symlink_to(find_program("kubectl"))
-    monkeypatch.setattr("tests.deploy.pods.cluster.find_program", programs.get)
+    (tmp_path / "kubectl").symlink_to(find_program("true"))
+    monkeypatch.setattr("tests.deploy.pods.cluster.find_program", tmp_path.joinpath)
 
     with pytest.raises(AssertionError, match="kind load"), install_in_kind(tmp_path, KIND_OVERLAY):
         pass

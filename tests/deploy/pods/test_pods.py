@@ -7,6 +7,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from datetime import datetime
 from pathlib import Path
 
 import httpx
@@ -35,13 +36,11 @@ def test_no_job_is_lost_and_no_request_fails_while_pods_are_replaced(tmp_path):
         roll_out_workers_during_a_long_job(cluster, api)
         roll_out_servers_under_requests(cluster, api)
 
-        containers = [status for pod in cluster.list_pods() for status in pod["status"]["containerStatuses"]]
-        assert [container["name"] for container in containers if container["restartCount"]] == []
-
 
 def sign_in(cluster, api):
     [password] = re.findall(r"^password: (.+)$", cluster.run(CREATE_ADMIN), re.MULTILINE)
     login = {"username": "ada", "password": password}
+    wait_for_response(api, "/ready")  # Traefik learns of ready pods a little later
 
     page = api.post("/console/login", data=login, headers={"Sec-Fetch-Site": "same-origin"}, follow_redirects=True)
     assert (page.status_code, page.url.path) == (200, "/console")
@@ -61,7 +60,7 @@ def run_first_job(api):
 def delete_redis_during_a_job(cluster, api):
     cluster.follow_logs("leaseforge-redis")
     delayed = [enqueue(api, "echo", number, delay_seconds=60) for number in range(20)]
-    running = enqueue(api, "sleep", {"duration_ms": 20_000})
+    running = enqueue(api, "sleep", {"duration_ms": 30_000})
     wait_for_job(api, running, status="running")
 
     cluster.run(f"{KUBECTL} delete pod leaseforge-redis-0")
@@ -69,6 +68,9 @@ def delete_redis_during_a_job(cluster, api):
 
     jobs = [wait_for_job(api, job_id, status="completed") for job_id in [running, *delayed]]
     assert [job["result"] for job in jobs] == [None, *range(20)]
+    redis_replaced_at = cluster.get("pod/leaseforge-redis-0")["metadata"]["creationTimestamp"]
+    assert datetime.fromisoformat(jobs[0]["finished_at"]) > datetime.fromisoformat(redis_replaced_at)
+    check_no_container_restarted(cluster)
     say(f"Redis was deleted: {len(jobs)} jobs completed, the running one at attempt {jobs[0]['attempts']}")
 
 
@@ -119,6 +121,12 @@ def roll_out(cluster, name):
     cluster.run(f"{KUBECTL} rollout restart deploy/{name}")
     cluster.run(f"{KUBECTL} rollout status deploy/{name}")
     cluster.wait_until_ready()
+    check_no_container_restarted(cluster)
+
+
+def check_no_container_restarted(cluster):
+    for pod in cluster.list_pods():
+        assert not any(status["restartCount"] for status in pod["status"]["containerStatuses"]), pod["metadata"]["name"]
 
 
 def enqueue(api, task, payload, **options):
@@ -127,15 +135,19 @@ def enqueue(api, task, payload, **options):
 
 
 def wait_for_job(api, job_id, *, status):
-    def read_job():
-        # After an outage of Redis, a ready server can still fail one probe.
-        with suppress(httpx.TransportError):
-            response = api.get(f"/api/jobs/{job_id}")
-            assert response.is_success, response.text
-            assert response.json()["status"] == status, response.text
-            return response.json()
+    return wait_for_response(api, f"/api/jobs/{job_id}", lambda response: response.json()["status"] == status).json()
 
-    return eventually_sync(read_job, within_s=WAIT_S, every_s=1)
+
+def wait_for_response(api, path, is_expected=bool):
+    def get():
+        # After an outage of Redis, the Service can still be without a ready server.
+        with suppress(httpx.TransportError):
+            response = api.get(path)
+            assert response.is_success, response.text
+            assert is_expected(response), response.text
+            return response
+
+    return eventually_sync(get, within_s=WAIT_S, every_s=1)
 
 
 def say(text):

@@ -11,6 +11,7 @@ from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.model.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import declare_account
+from leaseforge_console.cache import TimedCache
 from leaseforge_console.live import find_regions
 from leaseforge_control.reads.reader import Reader
 from tests.console.browsing import words
@@ -78,6 +79,29 @@ async def test_a_search_says_that_it_left_out_the_arguments(operator, path, subj
 
 async def test_the_top_search_finds_a_type_by_its_last_part(viewer):
     assert "shop.charge_card Job type" in await viewer.text("/console/search?q=charge")
+
+
+@pytest.mark.parametrize(
+    ("typed", "job_type", "first", "later"),
+    [
+        ("card", "shop.card_check", "cards Queue", "shop.card_check"),
+        ("work", "shop.workflow_tick", "Workers Page", "shop.workflow_tick"),
+        ("purge", "shop.purge_sessions", "Purge mail…", "shop.purge_sessions"),
+        ("sync", "crm.sync_contacts", "sync", "crm.sync_contacts"),
+        ("push", "shop.push", "shop.push", "Pause shop…"),  # the action only has these letters in order
+        ("invoice", "shop.invoice", "shop.invoice", "Search in arguments"),
+    ],
+)
+async def test_a_last_part_in_the_top_search_displaces_no_better_match(
+    operator, store, monkeypatch, typed, job_type, first, later
+):
+    monkeypatch.setattr(TimedCache, "get", lambda _, key, read, ttl_s: read())  # it has the types of earlier tests
+    await store.run(enqueue_jobs([new_job(job_type, queue="shop")]))
+
+    options = words((await operator.get(f"/console/search/options?q={typed}")).text)
+
+    assert options.startswith(first)
+    assert later in options
 
 
 @pytest.mark.parametrize(

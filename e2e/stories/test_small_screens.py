@@ -81,6 +81,48 @@ def test_the_bars_leave_room_for_the_list_at_400_percent_zoom(visit, product, qu
     page.get_by_role("button", name="Clear selection").click()
 
 
+def test_the_selection_bar_covers_no_focused_row_in_a_low_window(visit, product, queue):
+    enqueue(product, queue, count=20, delay_ms=3_600_000)
+    page = visit(f"/jobs?q=queue:{queue}").page
+    page.set_viewport_size({"width": 640, "height": 360})
+    page.locator("#jobs tbody").get_by_role("checkbox").first.check()
+
+    for _ in range(30):
+        page.keyboard.press("Tab")
+        assert page.locator(":focus").bounding_box()["y"] < page.locator("#selection").bounding_box()["y"]
+
+
+def test_without_javascript_the_selection_bar_leaves_a_low_window_to_the_list(visit, product, queue):
+    enqueue(product, queue, count=20)
+    page = visit(f"/jobs?q=queue:{queue}", scripted=False).page
+    page.set_viewport_size({"width": 640, "height": 320})
+
+    page.locator("#jobs a.row").nth(5).focus()
+
+    expect(page.locator("#selection")).not_to_be_in_viewport()
+
+
+def test_long_arguments_make_no_taller_row_on_a_tablet(visit, product, queue):
+    enqueue(product, queue, payload={"id": 1})
+    enqueue(product, queue, payload={"address": "accounting@customers.example.com", "file": "invoices/2027/" * 4})
+
+    rows = visit(f"/jobs?q=queue:{queue}", width=768).page.locator("#jobs tbody tr")
+
+    assert rows.first.bounding_box()["height"] == pytest.approx(rows.last.bounding_box()["height"], abs=1)
+    expect(rows.first.get_by_text("Created")).to_be_visible()
+
+
+def test_only_a_tablet_hides_the_time_until_a_queue_is_empty(visit, product, queue):
+    enqueue(product, queue)
+    console = visit(f"/queues?q={queue}")
+
+    for width, is_visible in ((768, False), (960, True), (1100, True)):
+        console.page.set_viewport_size({"width": width, "height": 768})
+        expect(console.page.get_by_role("columnheader", name="Empty in")).to_be_visible(visible=is_visible)
+        expect(console.queue_row(queue).locator('[data-label="Empty in"]')).to_be_visible(visible=is_visible)
+        console.watch.check_rules()
+
+
 def test_a_short_name_stays_whole_and_an_empty_column_takes_no_room(visit, product, queue):
     queues = tuple(f"a-queue-with-a-long-name-{number}" for number in range(3))
     report = replace(worker_report("short"), host="vm", pid=28566, queues=queues, ttl_ms=3_600_000)

@@ -8,7 +8,7 @@ from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Role, permissions_of
-from leaseforge_console.search.views import MAX_RESULTS, rank
+from leaseforge_console.search.views import MAX_RESULTS, Result, rank
 from tests.console import sample
 from tests.console.browsing import Visitor
 
@@ -64,6 +64,15 @@ def test_results_respect_permissions() -> None:
     nobody = Identity("ada", (), frozenset(), "session")
     assert [hit.label for hit in rank("", nobody, MANY)] == ["API reference", "Account"]
     assert not any(hit.kind == "Queue" for hit in rank("emails", nobody, MANY))
+
+
+def test_many_matching_queues_hide_no_job_type() -> None:
+    many = sample.snapshot(*(sample.queue(f"sync-{number}") for number in range(MAX_RESULTS)))
+    job_type = Result("crm.sync", "Job type", "/jobs?q=type:crm.sync", "jobs")
+
+    results = rank("sync", identity(Role.ADMIN), many, types=[job_type])
+
+    assert [result.kind for result in results] == ["Queue"] * MAX_RESULTS + ["Job type"]
 
 
 def test_the_answer_is_bounded_and_begins_with_pages() -> None:

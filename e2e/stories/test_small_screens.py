@@ -67,10 +67,11 @@ def test_a_failed_job_is_found_and_retried(visit: Callable[..., Console], produc
     expect(console.heading()).to_contain_text("Waiting")
 
 
-def test_the_bars_leave_room_for_the_list_at_400_percent_zoom(visit, product, queue):
+@pytest.mark.parametrize("width", [320, 640])
+def test_the_bars_leave_room_for_the_list_at_400_percent_zoom(visit, product, queue, width):
     enqueue(product, queue, count=8)
     page = visit(f"/jobs?q=queue:{queue}").page
-    page.set_viewport_size({"width": 320, "height": 225})
+    page.set_viewport_size({"width": width, "height": 225})
     rows = page.locator("#jobs tbody tr")
 
     rows.first.get_by_role("checkbox").check()
@@ -108,15 +109,15 @@ def test_long_arguments_make_no_taller_row_on_a_tablet(visit, product, queue):
 
     rows = visit(f"/jobs?q=queue:{queue}", width=768).page.locator("#jobs tbody tr")
 
-    assert rows.first.bounding_box()["height"] == pytest.approx(rows.last.bounding_box()["height"], abs=1)
+    assert [row.bounding_box()["height"] for row in rows.all()] == pytest.approx([40, 40], abs=1)
     expect(rows.first.get_by_text("Created")).to_be_visible()
 
 
-def test_only_a_tablet_hides_the_time_until_a_queue_is_empty(visit, product, queue):
+def test_only_a_narrow_table_hides_the_time_until_a_queue_is_empty(visit, product, queue):
     enqueue(product, queue)
     console = visit(f"/queues?q={queue}")
 
-    for width, is_visible in ((768, False), (960, True), (1100, True)):
+    for width, is_visible in ((768, False), (960, True), (1080, False), (1200, True)):
         console.page.set_viewport_size({"width": width, "height": 768})
         expect(console.page.get_by_role("columnheader", name="Empty in")).to_be_visible(visible=is_visible)
         expect(console.queue_row(queue).locator('[data-label="Empty in"]')).to_be_visible(visible=is_visible)

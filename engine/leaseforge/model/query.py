@@ -51,6 +51,7 @@ _QUOTED = {
 """Values in other quotes than `"`. They have no escapes, and end at a quote before a space."""
 _JSON_MEMBER = re.compile(rf'"({_NAME})":\s*(?:"((?:[^"\\]|\\.)+)"|([\w.+-]+))(?:,\s*|\s+|\Z)')
 _QUOTED_ASSIGNMENT = re.compile(rf'({_NAME})="((?:[^"\\]|\\.)+)"(?:\s+|\Z)')
+_SPACE_OR_QUOTE = re.compile(r'[\s"\ufeff\u200b]')
 _OPERATORS = {
     "OR": "repeat a name instead, as in state:failed state:retrying",
     "AND": "leave it out: a job must match all names",
@@ -68,8 +69,9 @@ class Term:
 
     def __str__(self) -> str:
         value = self.value
-        is_syntax = re.search(r"^[-+]|:", value.translate(DASHES)) or value.upper() in _OPERATORS
-        if re.search(r'[\s"\ufeff\u200b]', value) or value[:1] in _QUOTED or (self.name == WORD and is_syntax):
+        is_word = self.name == WORD
+        is_syntax = is_word and (re.search(r"^[-+]|:", value.translate(DASHES)) or value.upper() in _OPERATORS)
+        if _SPACE_OR_QUOTE.search(value) or value[:1] in _QUOTED or is_syntax:
             value = '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'
         return f"{self.sign}{self.name}:{value}" if self.name else self.sign + value
 

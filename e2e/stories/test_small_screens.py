@@ -124,6 +124,26 @@ def test_only_a_narrow_table_hides_the_time_until_a_queue_is_empty(visit, produc
         console.watch.check_rules()
 
 
+def test_a_small_laptop_shows_the_event_above_its_time(visit, product, queue):
+    enqueue(product, queue)
+
+    row = visit(f"/jobs?q=queue:{queue}", width=1100).page.locator("#jobs tbody tr")
+
+    event, time = (row.locator(selector).bounding_box() for selector in (".event", ".event ~ time"))
+    assert event["y"] + event["height"] / 2 < time["y"]
+    assert row.bounding_box()["height"] == pytest.approx(40, abs=1)
+
+
+def test_a_short_worker_name_leaves_room_for_its_queues(visit, product, queue):
+    report = replace(worker_report(queue), host="vm", pid=8838, queues=(queue,), ttl_ms=3_600_000)
+    product.store.run(register_worker(replace(report, release="9f3c2ab47d1e5" * 3)))
+
+    row = visit(f"/workers?q={queue}", width=1280).page.locator(f"#worker-{queue}")
+
+    name, queues = row.get_by_role("rowheader"), row.get_by_role("cell", name=queue, exact=True)
+    assert queues.bounding_box()["width"] > name.bounding_box()["width"] / 2
+
+
 def test_a_short_name_stays_whole_and_an_empty_column_takes_no_room(visit, product, queue):
     queues = tuple(f"a-queue-with-a-long-name-{number}" for number in range(3))
     report = replace(worker_report("short"), host="vm", pid=28566, queues=queues, ttl_ms=3_600_000)

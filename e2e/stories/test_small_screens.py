@@ -127,7 +127,7 @@ def test_only_a_narrow_table_hides_the_time_until_a_queue_is_empty(visit, produc
 def test_a_small_laptop_shows_the_event_above_its_time(visit, product, queue):
     enqueue(product, queue)
 
-    row = visit(f"/jobs?q=queue:{queue}", width=1100).page.locator("#jobs tbody tr")
+    row = visit(f"/jobs?q=queue:{queue}", width=1280).page.locator("#jobs tbody tr")
 
     event, time = (row.locator(selector).bounding_box() for selector in (".event", ".event ~ time"))
     assert event["y"] + event["height"] / 2 < time["y"]

@@ -127,14 +127,17 @@ def test_an_operator_restores_jobs_of_every_state():
 
 
 async def test_an_incident_without_a_queue_needs_all_queues(context, store):
-    await ApiTokens(store).create(
+    api_tokens = ApiTokens(store)
+    token = await api_tokens.create(
         replace(caller(*Permission), kind="session"),
         name="expiring",
         kind=TokenKind.SERVICE,
         permissions=[Permission.JOBS_READ],
+        ttl_s=30 * 86_400,
     )
-    await evaluate_incidents(store, after_s=89 * 86_400)
-    [record] = await store.run(list_open())
+    await api_tokens.identify(token.text)  # an unused token opens no incident
+    await evaluate_incidents(store, after_s=29 * 86_400)
+    [record] = [each for each in await store.run(list_open()) if each.incident.kind == "token_expiring"]
 
     with pytest.raises(QueueNotPermitted):
         await incidents.mute(

@@ -40,7 +40,7 @@ from leaseforge.model.errors import JournalUnavailable
 from leaseforge.store.async_store import Store
 
 _RESTORED_BYTES = 4 * 1024 * 1024
-"""Payloads, results and steps sent to Redis in one call."""
+"""Payloads, results and steps in one call. A larger call can time out, and its repeat counts no job as restored."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,10 +202,11 @@ async def _restore(
     revs: list[int] = []
     size = 0
     async for job, rev in read_jobs(connection, queue, ids, only_unfinished=only_unfinished):
-        jobs.append(job)
-        revs.append(rev)
-        size += len(job.payload or b"") + len(job.result or b"") + sum(map(len, (job.steps or {}).values()))
-        if len(jobs) == MAX_RESTORED or size > _RESTORED_BYTES:
+        job_size = len(job.payload or b"") + len(job.result or b"") + sum(map(len, (job.steps or {}).values()))
+        if len(jobs) == MAX_RESTORED or (jobs and size + job_size > _RESTORED_BYTES):
             restored += (await store.run(restore_jobs(queue, jobs, revs))).count("restored")
             jobs, revs, size = [], [], 0
+        jobs.append(job)
+        revs.append(rev)
+        size += job_size
     return restored + (await store.run(restore_jobs(queue, jobs, revs))).count("restored")

@@ -73,8 +73,11 @@ def _add_up(query: JobQuery, rows: Iterable[tuple[bytes, bytes, int]]) -> JobCou
     states = {state.encode(): state for state in query.states}
     by_state: Counter[JobState] = Counter()
     by_type: Counter[str] = Counter()
+    # Read once: `query.allows` builds the conditions again for each row.
+    type_conditions = [condition for condition in query.conditions if condition.name == "type"]
     for state, raw_type, count in rows:
-        if count and state in states and query.allows("type", job_type := raw_type.decode("utf-8", "replace")):
+        job_type = raw_type.decode("utf-8", "replace")
+        if count and state in states and all(condition.allows(job_type) for condition in type_conditions):
             by_state[states[state]] += count
             by_type[job_type] += count
     return JobCounts(by_state.total(), dict(by_state), dict(by_type.most_common()), by_state.total())

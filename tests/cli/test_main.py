@@ -2,6 +2,7 @@ import re
 import subprocess
 import sys
 from importlib.metadata import version
+from pathlib import Path
 
 import pytest
 
@@ -130,12 +131,17 @@ def test_a_wrong_command_line_is_one_line(arguments: list[str], said: str, capsy
     ],
 )
 def test_every_failure_is_one_line_and_its_own_exit_code(
-    error: BaseException, code: ExitCode, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    error: BaseException,
+    code: ExitCode,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    tmp_path: Path,
 ) -> None:
     def fail(**_: object) -> None:
         raise error
 
     monkeypatch.setattr(leaseforge, "main", fail)
+    monkeypatch.chdir(tmp_path)  # after `make run`, the checkout has a Redis that the message would offer
 
     with pytest.raises(SystemExit) as ended:
         main([])

@@ -1,5 +1,6 @@
 """The stored data of every release opens, whole."""
 
+import re
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
@@ -87,8 +88,19 @@ def differences(old: Any, new: Any, shift: timedelta, path: str) -> Iterator[str
             yield from min((list(differences(item, other, shift, f"{path}[]")) for other in new), key=len)
     elif path.endswith(".debt.seconds") and isinstance(new, float) and AGE_S - 1 <= old - new < 2 * AGE_S:
         return  # a debt shrinks while the dump ages
+    elif path.endswith(".diagnosis") and old is None and is_overdue(new):
+        return  # jobs become due while the dump ages, and no worker runs
     elif old != new and not is_moved_time(old, new, shift):
         yield f"{path}: {old!r} became {new!r}"
+
+
+def is_overdue(diagnosis: Any) -> bool:
+    text = r"No worker runs this queue, and (1 job is|\d+ jobs are) overdue"
+    return (
+        isinstance(diagnosis, dict)
+        and diagnosis["cause"] == "no_worker"
+        and bool(re.fullmatch(text, diagnosis["text"]))
+    )
 
 
 def is_moved_time(old: Any, new: Any, shift: timedelta) -> bool:

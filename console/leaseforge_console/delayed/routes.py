@@ -108,7 +108,9 @@ async def list_delayed(
     tab = tab if tab in TABS else ""
 
     def build(snapshot: Snapshot, data: _Data) -> DelayedPage:
-        return DelayedPage(search, seconds, tab, *data, _count_held(snapshot, query), query)
+        overdue = [queue.name for queue in snapshot.unserved if queue.overdue and queue.delayed]
+        unserved = [name for name in overdue if query.allows("queue", name)]
+        return DelayedPage(search, seconds, tab, *data, _count_held(snapshot, query), query, unserved)
 
     try:
         if add:

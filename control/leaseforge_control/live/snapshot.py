@@ -8,7 +8,7 @@ from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.bulk.actions import OpenOperations
 from leaseforge.features.workers.model import WorkerInfo, WorkerState, separate_claimed_ahead
 from leaseforge.model.jobs import JobState
-from leaseforge_control.diagnosis import Diagnosis, diagnose
+from leaseforge_control.diagnosis import Diagnosis, diagnose, needs_worker
 from leaseforge_control.incidents.model import Incident, IncidentRecord
 
 ALL_QUEUES = "*"
@@ -66,8 +66,13 @@ class Snapshot:
 
     @property
     def delayed(self) -> int:
-        """Number of the jobs of all queues that are not due yet."""
+        """Number of the scheduled and retrying jobs of all queues that are not held."""
         return sum(queue.delayed for queue in self.queues)
+
+    @property
+    def unserved(self) -> list[QueueInfo]:
+        """The queues that need a worker and have none."""
+        return [queue for queue in self.queues if needs_worker(queue) and not self.workers_of(queue.name)]
 
     def total(self, state: JobState, queue: str = "") -> int:
         """Number of jobs in this state, in one queue or in all."""

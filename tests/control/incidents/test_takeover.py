@@ -1,0 +1,104 @@
+"""What the incident of a lost worker says about its jobs."""
+
+from collections.abc import Iterator
+
+import pytest
+from msgspec import structs
+
+from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.workers.model import ReportedJob, WorkerState
+from leaseforge.features.workers.registration import register_worker
+from leaseforge_control.incidents.store import list_open
+from tests.api.support import evaluate_incidents, worker_report
+from tests.support.live_queue import LiveQueue
+
+WAITING = "Its jobs restart when another worker serves their queue."
+TAKEN_OVER = "Other workers have taken over its jobs."
+SERVED = "Other workers serve its queues."
+
+
+@pytest.fixture
+def queue(redis_url: str) -> Iterator[LiveQueue]:
+    with LiveQueue(redis_url, "default") as queue:
+        yield queue
+
+
+def lose_worker(queue, *claims):
+    running = tuple(ReportedJob(job.id, job.queue, job.type, queue.job(job.id).lease.fence, 1) for job in claims)
+    report = structs.replace(worker_report("w1"), state=WorkerState.LOST, running=running, running_count=len(running))
+    queue.run(register_worker(report))
+
+
+def start_second_worker(queue):
+    queue.run(register_worker(worker_report("w2")))
+
+
+def idle_worker(queue):
+    lose_worker(queue)
+
+
+def idle_worker_beside_another(queue):
+    lose_worker(queue)
+    start_second_worker(queue)
+
+
+def job_still_leased(queue):
+    queue.add()
+    job = queue.claim_one()
+    lose_worker(queue, job)
+    start_second_worker(queue)
+    return job
+
+
+def job_recovered(queue):
+    job = job_still_leased(queue)
+    queue.expire(job.id)
+    queue.sweep()
+    return job
+
+
+def job_in_a_paused_queue(queue):
+    job_recovered(queue)
+    queue.run(pause_queue(queue.name))
+
+
+def job_cancelled(queue):
+    queue.run(cancel_job(job_recovered(queue).id, action_id="cancel"))
+
+
+def job_running_elsewhere(queue):
+    job_recovered(queue)
+    return queue.claim_one(run_id="w2")
+
+
+def job_completed_elsewhere(queue):
+    queue.settle(job_running_elsewhere(queue), Outcome.COMPLETE)
+
+
+def job_retrying_after_an_attempt_elsewhere(queue):
+    queue.settle(job_running_elsewhere(queue), Outcome.FAIL, error_kind="OSError", max_attempts=3, delay_ms=60_000)
+
+
+@pytest.mark.parametrize(
+    ("arrange", "cause"),
+    [
+        (idle_worker, WAITING),
+        (idle_worker_beside_another, SERVED),
+        (job_still_leased, WAITING),
+        (job_recovered, WAITING),
+        (job_in_a_paused_queue, WAITING),
+        (job_cancelled, SERVED),
+        (job_running_elsewhere, TAKEN_OVER),
+        (job_completed_elsewhere, TAKEN_OVER),
+        (job_retrying_after_an_attempt_elsewhere, TAKEN_OVER),
+    ],
+)
+async def test_jobs_are_taken_over_only_when_another_worker_has_started_them(store, queue, arrange, cause):
+    arrange(queue)
+
+    await evaluate_incidents(store)
+
+    incidents = [record.incident for record in await store.run(list_open())]
+    assert [incident.cause for incident in incidents if incident.kind == "worker_lost"] == [cause]

@@ -49,6 +49,12 @@ def test_a_queue_is_shown_as_fields_or_as_the_server_answers(run: Run, api_store
     assert (shown["name"], shown["counts"]["ready"]) == ("cli.show", 2)
 
 
+def test_a_queue_is_shown_with_the_reason_why_its_jobs_wait(run: Run, api_store: SyncStore) -> None:
+    fill(api_store, "cli.why", 1)
+
+    assert "why jobs wait No worker runs this queue" in " ".join(run("queues", "show", "cli.why").out.split())
+
+
 def test_a_queue_is_paused_and_resumed(run: Run, api_store: SyncStore) -> None:
     fill(api_store, "cli.pause", 1)
 

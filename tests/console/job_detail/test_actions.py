@@ -1,5 +1,6 @@
 """Actions on one job."""
 
+import re
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -18,6 +19,8 @@ from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.audit.search import Filter, search
 from tests.api.support import claim_job, claim_next, kill_job, settle
 from tests.console.browsing import Visitor, hidden_fields, words
+from tests.support import eventually
+from tests.support.live_queue import LiveQueue
 
 pytestmark = pytest.mark.slow
 
@@ -227,3 +230,26 @@ async def test_undo_of_a_purge_selects_only_its_jobs(operator: Visitor, store: S
 
     [operation] = (await store.run(list_operations())).items
     assert len((await store.run(find_jobs(operation.order.query))).items) == 1
+
+    async def read_dialog() -> str:
+        text = await operator.text(f"/console/operations/{operation.id}/run")
+        return text if "Restore 1 deleted job?" in text else ""
+
+    dialog = await eventually(read_dialog)
+    assert "Queue mail Jobs Only those of one deletion" in dialog
+    assert "operation:" not in dialog
+
+
+async def test_crash_of_an_isolated_task_is_not_blamed_on_its_worker(operator: Visitor, redis_url: str) -> None:
+    with LiveQueue(redis_url) as queue:
+        job_id = queue.add()
+        while queue.state(job_id) is not JobState.DEAD:
+            queue.make_due(job_id)
+            queue.sweep()
+            queue.settle(queue.claim_one(), Outcome.CRASH)
+
+    for path in ("/", "/failed", f"/jobs/{job_id}"):
+        assert re.search(r"(?i)crashe[sd] its process", await operator.text(f"/console{path}"))
+    dialog = await operator.text(f"/console/jobs/{job_id}/retry")
+    assert "This job crashed its process 4 times" in dialog
+    assert "Unless its task is isolated, that kills the worker and interrupts its other jobs." in dialog

@@ -291,3 +291,29 @@ async def test_a_distant_redis_slows_an_operation_only_by_its_round_trips(
         seconds += clock.now - started_at
 
     assert least <= 1000 / seconds <= 1.1 * rate
+
+
+async def test_late_replies_do_not_make_a_count_take_more_calls(
+    client, store, operator, runner, clock, monkeypatch
+) -> None:
+    calls = []
+
+    async def wait(seconds: float) -> None:
+        clock.now += seconds
+
+    async def call_busy_redis(call: Any) -> Any:
+        if call.script.name == "bulk_collect":
+            calls.append(call)
+            await wait(0.02)
+        return await call_idle_redis(call)
+
+    call_idle_redis = store._call
+    monkeypatch.setattr(store, "_call", call_busy_redis)
+    monkeypatch.setattr(bulk_runner, "asyncio", SimpleNamespace(sleep=wait))
+    await store.run(enqueue_jobs([new_job("work") for _ in range(1000)]))
+    made = await ask(client, operator, "cancel")
+
+    while (await shown(client, operator, made))["state"] == "collecting":
+        await runner.turn()
+
+    assert 10 <= len(calls) <= 12

@@ -127,11 +127,20 @@ async def show_operations(
 
 @get("/operations/{operation_id:str}", **permission(Permission.JOBS_READ))
 async def show_operation(ctx: Ctx, operation_id: FromPath[str]) -> Response[Any]:
-    """Shows progress and results."""
+    """Shows progress and results. After a slow recount, the address has the choices of the previous dialog."""
+    form = query_form(ctx)
+    choices = _encode_choices(form) if form.has("recount") else ""
+
+    def build(_snapshot: Snapshot, view: OperationView) -> OperationView:
+        return view if view.operation.run else replace(view, choices=choices)
+
     topic = Topic(_load_operation, (operation_id, ctx.console.cache))
-    return await ctx.render_live(
-        "bulk/show.html", LivePage(topic, PageInfo("Operation", "operations"), lambda _, view: view)
-    )
+    return await ctx.render_live("bulk/show.html", LivePage(topic, PageInfo("Operation", "operations"), build))
+
+
+def _encode_choices(form: FormData) -> str:
+    """Returns the query string that carries the choices of a confirmation through a recount."""
+    return "?" + urlencode({"recount": 1} | {name: form.text(name) for name in ("how", "rate", "stop_at")})
 
 
 @get("/operations/new", **confirms(catalog.BULK_CREATE))
@@ -189,7 +198,7 @@ async def create_operation(ctx: Ctx, bulk_wakeup: NamedDependency[WakeupEvent]) 
 
 
 async def _count_jobs(
-    ctx: RequestContext, request: BulkRequest, wakeup: WakeupEvent, suffix: str = ""
+    ctx: RequestContext, request: BulkRequest, wakeup: WakeupEvent, choices: str = ""
 ) -> Response[Any]:
     operation_id = await _choose_id(ctx.store, await limit_request(ctx.store, ctx.identity, request))
     try:
@@ -198,8 +207,8 @@ async def _count_jobs(
         return refuse_operation(ctx, error)
     operation = await wait_for_operation(ctx.store, operation_id, BulkState.COLLECTING)
     if operation.state is not BulkState.READY:
-        return ctx.redirect(_page_of(operation_id))
-    return _open_dialog(ctx, f"{_page_of(operation_id)}/run{suffix}")
+        return ctx.redirect(_page_of(operation_id) + choices)
+    return _open_dialog(ctx, f"{_page_of(operation_id)}/run{choices}")
 
 
 def refuse_operation(ctx: RequestContext, error: TooManyOwnOperations) -> Response[Any]:
@@ -273,8 +282,7 @@ async def run_operation(
             request = forms.without_children(request)
         await actions.discard_operation(ctx.action, operation_id)
         request = replace(request, created_by=ctx.user, reason=ctx.action.reason)
-        choices = {name: form.text(name) for name in ("how", "rate", "stop_at")}
-        return await _count_jobs(ctx, request, bulk_wakeup, f"?recount=1&{urlencode(choices)}")
+        return await _count_jobs(ctx, request, bulk_wakeup, _encode_choices(form))
     pace, errors = forms.read_run(form, view.operation)
     if set(view.running_others) - set(form.text("others", limit=10_000).split(",")):
         errors["form"] = "Another operation has started on these jobs. Confirm again to continue."

@@ -1,5 +1,7 @@
 """Frames between a worker and its child processes."""
 
+from datetime import UTC, datetime
+
 import msgspec
 import pytest
 
@@ -46,6 +48,18 @@ def test_a_job_of_the_largest_size_passes() -> None:
     [body] = FrameReader().feed(encode_frame(run))
 
     assert decode_to_child(body) == run
+
+
+def test_a_follow_up_can_start_and_expire_at_a_subclass_of_datetime() -> None:
+    class Timestamp(datetime):
+        pass
+
+    job = new_job("t", at=Timestamp(2030, 1, 1, tzinfo=UTC), expires_at=Timestamp(2030, 1, 2, tzinfo=UTC))
+    returned = Returned(b"", (job,), must_replace=False)
+
+    [body] = FrameReader().feed(encode_frame(returned))
+
+    assert decode_from_child(body) == returned
 
 
 def test_half_a_frame_is_none() -> None:

@@ -12,7 +12,7 @@ from unittest.mock import Mock
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge import JobRef, JobState, PermanentFailure, StepFailed, StepTimeout, current_context
+from leaseforge import BadInput, JobRef, JobState, PermanentFailure, StepFailed, StepTimeout, current_context
 from leaseforge.tasks import step_requests, step_values
 from leaseforge.testing.memory_steps import MemorySteps
 from tests.engine.tasks.test_step_rules import double, gather, names, pay, run, slowly, task_group
@@ -341,3 +341,72 @@ def test_run_task_answers_a_wait_by_its_own_name_or_by_its_signal(outcomes, day)
                 steps.run(f"remind {day}", int)
 
     assert run(body, steps=outcomes).raise_if_failed().result == (day, 5)
+
+
+# Outcomes of run_task that cannot be stored
+
+ENDLESS: list[object] = []
+ENDLESS.append(ENDLESS)
+
+
+class Unprintable(Exception):
+    def __str__(self):
+        raise LookupError("no text")
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize(
+    ("outcome", "error", "message"),
+    [
+        (Mock(), BadInput, r"'charge' needs a value that can be written as JSON \(Mock is not supported"),
+        (Mock(spec=datetime), BadInput, "Mock is not supported"),
+        (ENDLESS, BadInput, "recursion"),
+        ("\ud800", BadInput, "surrogates"),
+        (Unprintable(), LookupError, "no text"),
+    ],
+    ids=["mock", "mock of a datetime", "endless", "surrogate", "unprintable"],
+)
+def test_run_task_raises_at_the_step_of_a_bad_outcome(outcome, error, message, is_async):
+    calls = []
+
+    def blocking(steps):
+        for name in ("reserve", "charge", "ship"):
+            steps.run(name, calls.append, name)
+
+    async def awaiting(steps):
+        await steps.run("reserve", calls.append, "reserve")
+        await asyncio.gather(steps.run("charge", calls.append, "charge"), steps.run("pause", slowly))
+        await steps.run("ship", calls.append, "ship")
+
+    with pytest.raises(error, match=message):
+        run(awaiting if is_async else blocking, steps={"charge": outcome})
+
+    assert calls == ["reserve"]
+
+
+@pytest.mark.parametrize(
+    "wait",
+    [
+        lambda steps: steps.wait_for("a"),
+        lambda steps: steps.approval("a", "Pay?"),
+        lambda steps: steps.call("a", double.job(1)),
+        lambda steps: steps.map("a", [double.job(1)]),
+    ],
+    ids=["wait_for", "approval", "call", "map"],
+)
+def test_run_task_raises_at_the_wait_of_a_bad_outcome(wait):
+    with pytest.raises(BadInput, match="'a' needs"):
+        run(wait, steps={"a": Mock()})
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        lambda steps: 0,
+        lambda steps: steps.run("count", int),
+        lambda steps: steps.run("count", int) if current_context().attempt == 1 else 0,
+    ],
+    ids=["no step", "another step", "no step in the last attempt"],
+)
+def test_run_task_ignores_a_bad_outcome_that_no_step_uses(body):
+    assert run(body, steps={"refund": Mock()}).raise_if_failed().result == 0

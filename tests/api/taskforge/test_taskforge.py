@@ -10,12 +10,14 @@ from leaseforge.core.queries.queues import list_queues
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.workers.task_info import publish_task_defaults
 from leaseforge.model.jobs import JobState
+from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
-from tests.api.support import claim_job, kill_job, settle
+from tests.api.support import claim_job, claim_next, kill_job, settle
 
 pytestmark = pytest.mark.slow
 
@@ -66,6 +68,45 @@ async def test_omitted_fields_have_taskforges_defaults(client: Client, admin: di
         job = (await client.get(f"/jobs/{job_id}", headers=admin)).json()
         assert (job["status"], job["priority"], job["max_retries"], job["attempts"]) == ("pending", 0, 3, 0)
         assert job["payload"] == {}
+
+
+@pytest.mark.parametrize(("of_task", "shown"), [(1, 1), (0, 0), (None, 10)], ids=["one", "unlimited", "unknown"])
+async def test_max_retries_is_the_limit_of_the_task_unless_the_job_has_one(
+    of_task: int | None, shown: int, client: Client, admin: dict[str, str], store: Store
+) -> None:
+    if of_task is not None:
+        await store.run(publish_task_defaults({"echo": RetryPolicy(max_attempts=of_task)}))
+    from_python = new_job("echo", {})
+    await store.run(enqueue_job(from_python))
+    ids = [from_python.id, await enqueued(client, admin), await enqueued(client, admin, max_retries=7)]
+
+    jobs = [(await client.get(f"/jobs/{job_id}", headers=admin)).json() for job_id in ids]
+
+    assert [job["max_retries"] for job in jobs] == [shown, 3, 7]
+
+
+async def test_dead_jobs_show_the_limit_of_their_own_task(client: Client, admin: dict[str, str], store: Store) -> None:
+    limits = {"charge": 2, "mail": 5}
+    await store.run(publish_task_defaults({name: RetryPolicy(max_attempts=limit) for name, limit in limits.items()}))
+    for name in limits:
+        await store.run(enqueue_job(new_job(name, {})))
+        await settle(store, await claim_next(store, "default"), Outcome.FAIL, error_kind="E", permanent="permanent")
+
+    listed = (await client.get("/dlq", headers=admin)).json()
+
+    assert {job["type"]: job["max_retries"] for job in listed} == limits
+
+
+async def test_a_dead_job_shows_the_limit_that_it_reached_until_it_is_retried(
+    client: Client, admin: dict[str, str], store: Store
+) -> None:
+    job_id = await kill_job(store)
+    await store.run(publish_task_defaults({"echo": RetryPolicy(max_attempts=5)}))
+
+    dead = (await client.get(f"/jobs/{job_id}", headers=admin)).json()
+    retried = (await client.post(f"/dlq/{job_id}/retry", headers=admin)).json()
+
+    assert (dead["attempts"], dead["max_retries"], retried["max_retries"]) == (1, 1, 5)
 
 
 @pytest.mark.parametrize("kind", ["application/json", "text/plain", "application/x-www-form-urlencoded", None])

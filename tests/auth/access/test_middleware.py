@@ -117,6 +117,13 @@ async def test_a_route_that_declares_nothing_is_open_to_nobody(
     assert answer.status_code == status
 
 
+@pytest.mark.parametrize(("scheme", "text"), [("bearer", "open"), ("Basic", "NotAuthenticated")])
+async def test_a_valid_token_counts_only_under_the_scheme_bearer(scheme, text, client, credentials):
+    header = credentials["Authorization"].replace("Bearer", scheme, 1)
+
+    assert (await client.get("/declared", headers={"Authorization": header})).text == text
+
+
 async def test_websockets_are_refused(protection: Authenticate) -> None:
     async def never(*_: Any) -> Any:
         raise AssertionError("let in")

@@ -364,6 +364,14 @@ async def test_logging_out_leads_on_to_the_provider_if_that_is_wanted(serve: Ser
     assert (await browser.client.get("/console")).status_code == 303
 
 
+@pytest.mark.parametrize("has_sso", [True, False])
+async def test_there_is_no_logout_url_by_default(has_sso: bool, serve: Serve, fake: FakeProvider) -> None:
+    site = await (serve(fake) if has_sso else serve("", REDIRECT_URL=""))
+    sso = await site.app.dependencies["sso"]()
+
+    assert await sso.end_session_url("http://127.0.0.1/console") is None
+
+
 async def test_logging_out_stays_here_unless_it_is_wanted(site: Site, fake: FakeProvider) -> None:
     browser, _ = await enter(site, fake, groups=["ops"])
     token = (await browser.client.get("/console")).text.partition('name="_csrf" value="')[2].partition('"')[0]

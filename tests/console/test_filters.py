@@ -74,7 +74,14 @@ def test_worker_has_one_name_and_estimates_are_rounded() -> None:
 
 
 @pytest.mark.parametrize(
-    "pieces", [["shop.charge_card failed."], ["billing.", "tasks.__", "send_", "statement is stuck. See a_b"], [""]]
+    "pieces",
+    [
+        ["shop.charge_card failed."],
+        ["billing.", "tasks.__", "send_", "statement is stuck. See a_b"],
+        ["transactional_", "emails"],
+        ["reports/", "weekly:", "invoices"],
+        [""],
+    ],
 )
 def test_only_long_names_are_split_for_wrapping(pieces: list[str]) -> None:
     assert filters.split_names("".join(pieces)) == pieces

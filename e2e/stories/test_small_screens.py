@@ -142,6 +142,7 @@ def test_a_short_worker_name_leaves_room_for_its_queues(visit, product, queue):
 
     name, queues = row.get_by_role("rowheader"), row.get_by_role("cell", name=queue, exact=True)
     assert queues.bounding_box()["width"] > name.bounding_box()["width"] / 2
+    expect(row.locator("time")).to_be_visible()  # only long names hide Started
 
 
 def test_a_short_name_stays_whole_and_an_empty_column_takes_no_room(visit, product, queue):

@@ -49,7 +49,7 @@ def test_long_names_stay_whole_in_low_rows(visit, tmp_path):
                     faults += [f"{path or '/'} at {width} px in {font}: {each}" for each in page.evaluate(FIND_FAULTS)]
                     console.watch.check_layout()
 
-        for path, width in (("/leases", 1280), ("/jobs?q=state:running", 1366)):
+        for path, width in (("/leases", 1280), ("/jobs", 1366)):
             console.open(path)
             show(FONTS[0], width)
             if not page.locator("main tbody .args b").first.evaluate(IS_WHOLE):

@@ -17,7 +17,7 @@ from cronsim import CronSim
 from leaseforge.model.cron import clean_cron, cron_problem, cron_warning, describe_cron
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Seconds, to_ms
-from leaseforge.model.payloads import to_plain
+from leaseforge.model.payloads import to_plain, to_plain_date
 from leaseforge.model.typed_text import DASHES, unquote
 
 Overlap = Literal["skip", "queue", "allow", "replace"]
@@ -151,7 +151,7 @@ def to_unix_ms(instant: object, field: str) -> int:
     """Converts a time that a user gave. Raises BadInput, which names `field`."""
     if not isinstance(instant, datetime) or instant.tzinfo is None or not 1971 <= instant.year <= 2200:
         raise BadInput([FieldProblem(field, "must be a time with a time zone, from 1971 to 2200")])
-    return (instant - from_unix_ms(0)) // timedelta(milliseconds=1)
+    return (to_plain_date(instant) - from_unix_ms(0)) // timedelta(milliseconds=1)
 
 
 def from_unix_ms(ms: int) -> datetime:

@@ -12,9 +12,21 @@ from leaseforge.model import payloads
 from leaseforge.testing import run_task
 
 
+class Interval(timedelta):
+    """Like the difference of two times in pendulum, it cannot be divided by a plain timedelta."""
+
+    __floordiv__ = None
+
+
 class Timestamp(datetime):
     def isoformat(self, *_):
         return "a format of the library"
+
+    def __sub__(self, other):
+        return Interval(seconds=self.timestamp() - other.timestamp())
+
+    def __rsub__(self, other):
+        return Interval(seconds=other.timestamp() - self.timestamp())
 
 
 class Day(date):
@@ -86,6 +98,31 @@ def test_subclass_is_an_argument_a_signal_and_a_result_on_a_worker(redis_url):
         Worker([postpone], redis_url=redis_url).run_until_idle()
 
         assert client.result(job, timeout=30) == [datetime(2030, 1, day, tzinfo=UTC) for day in (1, 2, 3, 4)]
+
+
+def test_subclass_is_a_start_time_an_expiry_and_the_end_of_a_pause(redis_url):
+    soon = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
+    stamp = Timestamp.combine(soon.date(), soon.timetz())
+    with Client(redis_url) as client:
+        delayed = client.enqueue(echo.using(at=stamp).job(1))
+        expiring = client.enqueue(echo.using(expires=stamp).job(2))
+        client.pause("default", until=stamp)
+
+        assert client.job(delayed).due_at == client.job(expiring).expires_at == soon
+        assert client.queue("default").paused_until == soon
+
+
+@pytest.mark.parametrize(("is_used", "state"), [(False, "completed"), (True, "dead")])
+def test_task_can_ignore_a_step_result_whose_subclass_does_not_fit_its_annotation(is_used, state):
+    def export() -> list[dict[str, float]]:
+        return [{"day": Timestamp(2030, 1, 1), "total": 4.5}]
+
+    @task
+    def report():
+        rows = Steps().run("export", export)
+        return len(rows) if is_used else 0
+
+    assert run_task(report).state == state
 
 
 def test_subclass_as_an_annotation_is_refused_because_the_step_would_return_a_plain_value():

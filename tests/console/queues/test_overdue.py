@@ -140,7 +140,7 @@ async def test_every_page_names_the_missing_worker(viewer, queue):
     assert "No worker runs default. 1 job is overdue. Start a worker" in await viewer.text("/console/workers")
     assert "No worker runs default." in await viewer.text(f"/console/jobs/{job_id}")
     delayed = await viewer.text("/console/delayed")
-    assert "No worker runs default. Due jobs are overdue" in delayed
+    assert "No worker runs default. Jobs that fall due stay here as overdue" in delayed
     assert "2 delayed jobs overdue or due in the next hour" in delayed
     assert "later" not in delayed
     assert "No worker" not in await viewer.text("/console/delayed?q=-queue:default")
@@ -159,14 +159,6 @@ async def test_old_ready_jobs_open_the_incident_at_once(store, queue):
 
     [incident] = await list_stored(store)
     assert (incident.count, incident.unit) == (3, "jobs waiting")
-
-
-async def test_job_of_a_killed_worker_is_not_called_stuck(store, queue):
-    job = start(queue)
-    queue.raw.hincrby(queue.record_key(job.id), "started_at", -20 * MINUTE_MS)
-    pass_time(queue, 20 * 60)
-
-    assert [incident.kind for incident in await find_alarms(store)] == ["no_worker"]
 
 
 def deploy(queue):

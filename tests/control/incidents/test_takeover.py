@@ -81,6 +81,16 @@ def job_retrying_after_an_attempt_elsewhere(queue):
     queue.settle(job_running_elsewhere(queue), Outcome.FAIL, error_kind="OSError", max_attempts=3, delay_ms=60_000)
 
 
+def unreported_job_in_a_queue_without_a_worker(queue):
+    job_running_elsewhere(queue)
+    with LiveQueue(queue.url, "other") as other:
+        other.add()
+        other.expire(other.claim_one().id)
+    queue.run(
+        register_worker(structs.replace(worker_report("w1"), state=WorkerState.LOST, queues=("default", "other")))
+    )
+
+
 @pytest.mark.parametrize(
     ("arrange", "cause"),
     [
@@ -89,6 +99,7 @@ def job_retrying_after_an_attempt_elsewhere(queue):
         (job_still_leased, WAITING),
         (job_recovered, WAITING),
         (job_in_a_paused_queue, WAITING),
+        (unreported_job_in_a_queue_without_a_worker, WAITING),
         (job_cancelled, SERVED),
         (job_running_elsewhere, TAKEN_OVER),
         (job_completed_elsewhere, TAKEN_OVER),

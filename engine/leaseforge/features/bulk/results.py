@@ -10,7 +10,7 @@ from leaseforge.features.search.counts import count_jobs
 from leaseforge.features.search.find import read_matches, scan_jobs
 from leaseforge.features.search.scanner import SetScanner
 from leaseforge.features.search.sets import choose_sets
-from leaseforge.features.workers.task_info import has_one_attempt_left, task_defaults_call
+from leaseforge.features.workers.task_info import get_task_defaults, has_one_attempt_left
 from leaseforge.model import limits
 from leaseforge.model.jobs import ENDED, Job, JobState
 from leaseforge.model.query import JobQuery
@@ -47,8 +47,7 @@ def list_retrying(operation: BulkOperation) -> Plan[tuple[list[Job], bool]]:
 
 def count_last_attempts(jobs: Sequence[Job]) -> Plan[int]:
     """Counts the jobs that die if their next attempt fails. Leaves out those whose limit no worker has published."""
-    types = list({job.type for job in jobs})
-    defaults = dict(zip(types, (yield from Pipeline([task_defaults_call(name) for name in types])), strict=True))
+    defaults = yield from get_task_defaults(jobs)
     return sum(has_one_attempt_left(job, defaults[job.type]) for job in jobs)
 
 

@@ -262,14 +262,22 @@ async def test_skipped_jobs_cost_no_rate(client, store, operator, runner):
     assert (counts["skipped"]["changed"], counts["done"]) == (20, 1)
 
 
-@pytest.mark.parametrize(("rate", "least"), [(300, 270), (10_000, 833)])
-async def test_a_distant_redis_slows_an_operation_only_by_its_round_trips(
-    client, store, operator, runner, clock, monkeypatch, rate, least
-) -> None:
-    """On the test's clock a call takes 30 ms. Calls of 50 jobs then allow 1,667 jobs a second."""
+@pytest.fixture
+def wait(clock, monkeypatch):
+    """Moves the test's clock in place of sleeping, also in the runner."""
 
     async def wait(seconds: float) -> None:
         clock.now += seconds
+
+    monkeypatch.setattr(bulk_runner, "asyncio", SimpleNamespace(sleep=wait))
+    return wait
+
+
+@pytest.mark.parametrize(("rate", "least"), [(300, 270), (10_000, 833)])
+async def test_a_distant_redis_slows_an_operation_only_by_its_round_trips(
+    client, store, operator, runner, clock, wait, monkeypatch, rate, least
+) -> None:
+    """On the test's clock a call takes 30 ms. Calls of 50 jobs then allow 1,667 jobs a second."""
 
     async def call_from_afar(call: Any) -> Any:
         await wait(0.03)
@@ -277,7 +285,6 @@ async def test_a_distant_redis_slows_an_operation_only_by_its_round_trips(
 
     call_nearby = store._call
     monkeypatch.setattr(store, "_call", call_from_afar)
-    monkeypatch.setattr(bulk_runner, "asyncio", SimpleNamespace(sleep=wait))
     await store.run(enqueue_jobs([new_job("work") for _ in range(1000)]))
     made = await ask(client, operator, "cancel", rate_per_second=rate)
     while (await shown(client, operator, made))["state"] == "collecting":
@@ -294,12 +301,9 @@ async def test_a_distant_redis_slows_an_operation_only_by_its_round_trips(
 
 
 async def test_late_replies_do_not_make_a_count_take_more_calls(
-    client, store, operator, runner, clock, monkeypatch
+    client, store, operator, runner, wait, monkeypatch
 ) -> None:
     calls = []
-
-    async def wait(seconds: float) -> None:
-        clock.now += seconds
 
     async def call_busy_redis(call: Any) -> Any:
         if call.script.name == "bulk_collect":
@@ -309,7 +313,6 @@ async def test_late_replies_do_not_make_a_count_take_more_calls(
 
     call_idle_redis = store._call
     monkeypatch.setattr(store, "_call", call_busy_redis)
-    monkeypatch.setattr(bulk_runner, "asyncio", SimpleNamespace(sleep=wait))
     await store.run(enqueue_jobs([new_job("work") for _ in range(1000)]))
     made = await ask(client, operator, "cancel")
 

@@ -10,7 +10,7 @@
     while (texts.nextNode()) {
       const text = texts.currentNode;
       if (!text.parentElement.checkVisibility() || text.parentElement.closest(".unseen")) continue;
-      const clip = text.parentElement.closest(".clip, .clamp, .wrap > .args")?.getBoundingClientRect();
+      const clip = text.parentElement.closest(".clip, .clamp")?.getBoundingClientRect();
       for (const { 0: word, index } of text.data.matchAll(WORD)) {
         const range = new Range();
         range.setStart(text, index);

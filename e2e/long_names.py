@@ -33,8 +33,8 @@ def add_long_names(product: Product) -> None:
     _add_workers(product)
     for queue in _SERVED:
         enqueue(product, queue, type=CONFIRM, payload=_ORDER, delay_ms=_HOUR_MS)
-    _add_attempts(product, BILLING, CHARGE, max_attempts=1)
-    _add_attempts(product, NOTIFICATIONS, CONFIRM, max_attempts=5)
+    add_attempts(product, BILLING, CHARGE, max_attempts=1)
+    add_attempts(product, NOTIFICATIONS, CONFIRM, max_attempts=5)
     _add_schedules(product)
     enqueue(product, SEARCH, count=30, type=CONFIRM, payload=_ORDER)
     product.store.run(pause_queue(SEARCH, user="lena", reason=REASON))
@@ -65,7 +65,7 @@ def _add_workers(product: Product) -> None:
     product.store.run(register_worker(replace(report, id="one-queue", pid=7, queues=(WAREHOUSE,), running_count=0)))
 
 
-def _add_attempts(product: Product, name: str, job_type: str, *, max_attempts: int) -> None:
+def add_attempts(product: Product, name: str, job_type: str, *, max_attempts: int) -> None:
     """Fails 24 jobs, and leaves two running."""
     enqueue(product, name, count=26, type=job_type, payload=_ORDER)
     failure = {

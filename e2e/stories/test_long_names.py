@@ -5,8 +5,11 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
-from e2e.long_names import CHARGE, CONFIRM, HOST, REASON, WAREHOUSE, add_long_names
+from e2e.long_names import CHARGE, CONFIRM, HOST, REASON, WAREHOUSE, add_attempts, add_long_names
 from e2e.product import running
+from leaseforge import Schedule
+from leaseforge.features.schedules.actions import save_schedule
+from leaseforge.model.validation import new_job
 
 pytestmark = pytest.mark.slow
 
@@ -61,3 +64,32 @@ def test_long_names_stay_whole_in_low_rows(visit, tmp_path):
         page.goto("about:blank")  # ends the live updates before the server stops
 
     assert not faults, "\n".join(faults)
+
+
+def test_names_of_a_usual_length_cost_no_line_and_no_column(visit, tmp_path):
+    short, usual = "send_invoice", "shop.notifications.tasks.send_order_confirmation"
+    with running(tmp_path) as site:
+        add_attempts(site, "billing", short, max_attempts=1)
+        add_attempts(site, "emails", usual, max_attempts=1)
+        site.store.run(save_schedule("nightly", new_job(usual, queue="emails"), Schedule("0 3 * * *")))
+        console = visit(at=site)
+        page = console.page
+
+        def measure(path, width, selector, side):
+            page.set_viewport_size({"width": width, "height": 900})
+            console.open(path)
+            return [element.bounding_box()[side] for element in page.locator(selector).all()]
+
+        for width in (820, 1280):
+            heights = measure("/leases", width, "#leases tbody tr", "height")
+            assert heights == pytest.approx([heights[0]] * 4, abs=2)
+        for width in (1280, 1536):
+            heights = measure("/failed", width, "#errors td .note", "height")
+            assert heights == pytest.approx([18, 18], abs=4), "the release takes one line"
+        event, time, *_ = measure("/jobs", 1536, "td:has(> .event) > *", "y")
+        assert event == pytest.approx(time, abs=4)
+        page.set_viewport_size({"width": 1280, "height": 900})
+        for path, column in (("/failed", "Last 24 h"), ("/schedules", "Last 20 runs")):
+            console.open(path)
+            expect(page.get_by_role("columnheader", name=column)).to_be_visible()
+        page.goto("about:blank")

@@ -7,8 +7,9 @@ A `Call` names a script, its keys and arguments, and how to read the reply. A pl
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
+from itertools import islice
 from operator import itemgetter
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Generic, Literal, TypeVar, cast
 
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import SYSTEM, queue_key
@@ -136,6 +137,22 @@ class GroupByServer:
 PlanItem = Call[Any] | Pipeline[Any] | Replicated[Any] | Pause | Watch[Any] | GroupByServer
 Plan = Generator[PlanItem, Any, T]
 """A generator of items that returns a T."""
+
+
+def run_together(plans: Sequence[Plan[T]]) -> Plan[list[T]]:
+    """Runs plans that yield only pipelines, and returns their results in order. They share their round trips."""
+    results: dict[int, T] = {}
+    replies: dict[int, list[Any] | None] = dict.fromkeys(range(len(plans)))
+    while replies:
+        calls: dict[int, Sequence[Call[Any]]] = {}
+        for index, reply in replies.items():
+            try:
+                calls[index] = cast("Pipeline[Any]", plans[index].send(reply)).calls
+            except StopIteration as end:
+                results[index] = end.value
+        joined = iter((yield from Pipeline([call for part in calls.values() for call in part])))
+        replies = {index: list(islice(joined, len(part))) for index, part in calls.items()}
+    return [results[index] for index in range(len(plans))]
 
 
 def script_call(

@@ -1,6 +1,7 @@
 """What the incident of a lost worker says about its jobs."""
 
 from collections.abc import Iterator
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec import structs
@@ -25,14 +26,19 @@ def queue(redis_url: str) -> Iterator[LiveQueue]:
         yield queue
 
 
-def lose_worker(queue, *claims):
+def lose_worker(queue, *claims, worker_id="w1"):
     running = tuple(ReportedJob(job.id, job.queue, job.type, queue.job(job.id).lease.fence, 1) for job in claims)
-    report = structs.replace(worker_report("w1"), state=WorkerState.LOST, running=running, running_count=len(running))
-    queue.run(register_worker(report))
+    report = structs.replace(worker_report(worker_id), running=running, running_count=len(running))
+    queue.run(register_worker(structs.replace(report, state=WorkerState.LOST)))
 
 
 def start_second_worker(queue):
     queue.run(register_worker(worker_report("w2")))
+
+
+async def list_causes(store):
+    incidents = [record.incident for record in await store.run(list_open())]
+    return [incident.cause for incident in incidents if incident.kind == "worker_lost"]
 
 
 def idle_worker(queue):
@@ -111,5 +117,26 @@ async def test_jobs_are_taken_over_only_when_another_worker_has_started_them(sto
 
     await evaluate_incidents(store)
 
-    incidents = [record.incident for record in await store.run(list_open())]
-    assert [incident.cause for incident in incidents if incident.kind == "worker_lost"] == [cause]
+    assert await list_causes(store) == [cause]
+
+
+async def test_more_lost_workers_cost_no_more_round_trips(store, queue, monkeypatch):
+    async def count_round_trips():
+        with monkeypatch.context() as patch:
+            patch.setattr(store, "run_many", run_many := AsyncMock(wraps=store.run_many))
+            await evaluate_incidents(store)
+        return sum(bool(call.args[0]) for call in run_many.call_args_list)
+
+    job_completed_elsewhere(queue)
+    await evaluate_incidents(store)
+    with_one = await count_round_trips()
+    for number in range(3, 14):
+        queue.add()
+        job = queue.claim_one(run_id=f"w{number}")
+        lose_worker(queue, job, worker_id=f"w{number}")
+        queue.expire(job.id)
+        queue.sweep()
+        queue.settle(queue.claim_one(run_id="w2"), Outcome.COMPLETE)
+
+    assert await count_round_trips() == with_one
+    assert await list_causes(store) == ["Other workers have taken over their jobs."]

@@ -83,6 +83,7 @@ def test_names_of_a_usual_length_cost_no_line_and_no_column(visit, tmp_path):
         for width in (820, 1280):
             heights = measure("/leases", width, "#leases tbody tr", "height")
             assert heights == pytest.approx([heights[0]] * 4, abs=2)
+        expect(page.locator("#leases tbody tr").filter(has_text=usual).first).to_contain_text("emails · order")
         for width in (1280, 1536):
             heights = measure("/failed", width, "#errors td .note", "height")
             assert heights == pytest.approx([18, 18], abs=4), "the release takes one line"

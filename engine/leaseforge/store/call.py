@@ -7,7 +7,7 @@ A `Call` names a script, its keys and arguments, and how to read the reply. A pl
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from itertools import islice
+from itertools import chain, islice
 from operator import itemgetter
 from typing import Any, Generic, Literal, TypeVar, cast
 
@@ -150,8 +150,12 @@ def run_together(plans: Sequence[Plan[T]]) -> Plan[list[T]]:
                 calls[index] = cast("Pipeline[Any]", plans[index].send(reply)).calls
             except StopIteration as end:
                 results[index] = end.value
-        joined = iter((yield from Pipeline([call for part in calls.values() for call in part])))
-        replies = {index: list(islice(joined, len(part))) for index, part in calls.items()}
+        unsent, received = chain.from_iterable(calls.values()), []
+        # In a cluster, one long pipeline would make the store's other callers wait for a connection.
+        while chunk := list(islice(unsent, PIPELINE_CALLS)):
+            received += yield from Pipeline(chunk)
+        unread = iter(received)
+        replies = {index: list(islice(unread, len(part))) for index, part in calls.items()}
     return [results[index] for index in range(len(plans))]
 
 

@@ -32,6 +32,6 @@ configMapGenerator:
       - LEASEFORGE_DRAIN_SECONDS=30
 images:
   - name: leaseforge-server
-    newTag: 1.6.0.dev0
+    newTag: 1.6.0
   - name: leaseforge-worker
-    newTag: 1.6.0.dev0
+    newTag: 1.6.0

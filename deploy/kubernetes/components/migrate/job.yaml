@@ -32,7 +32,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: migrate
-          image: leaseforge-server:1.6.0.dev0
+          image: leaseforge-server:1.6.0
           args: [migrate, --wait, 5m]
           env:
             - name: LEASEFORGE_REDIS_URL_FILE

@@ -1,6 +1,7 @@
 """Redis with replicas and automatic failover: behind three Sentinels, or as a cluster."""
 
 import os
+import re
 import signal
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -96,7 +97,7 @@ def cluster_topology(
             _join(replica, primary)
         for replica in primaries:
             _wait_for_sync(replica)
-        eventually_sync(lambda: all(str(node.cluster("NODES")).count("slave") == 4 for node in nodes), within_s=60)
+        eventually_sync(lambda: all(_count_known_replicas(node) == len(primaries) for node in nodes), within_s=60)
         yield Topology(
             cluster.url, nodes, owner, [node for node in primaries if primaries[node] is owner], cluster=cluster
         )
@@ -141,3 +142,8 @@ def _join(replica: Node, primary: Node) -> None:
 
 def _wait_for_sync(replica: Node) -> None:
     eventually_sync(lambda: replica.client.info("replication")["master_link_status"] == "up", within_s=60)
+
+
+def _count_known_replicas(node: Node) -> int:
+    """A node can hear of a replica before it learns its primary. Until then it ignores a failover to that replica."""
+    return len(re.findall(r"slave \w{40}", node.cluster("NODES")))

@@ -360,7 +360,7 @@ class Unprintable(Exception):
     [
         (Mock(), BadInput, r"'charge' needs a value that can be written as JSON \(Mock is not supported"),
         (Mock(spec=datetime), BadInput, "Mock is not supported"),
-        (ENDLESS, BadInput, "recursion"),
+        (ENDLESS, BadInput, "recursion|Stack overflow"),  # Python 3.14 says the latter
         ("\ud800", BadInput, "surrogates"),
         (Unprintable(), LookupError, "no text"),
     ],

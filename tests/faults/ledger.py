@@ -36,8 +36,8 @@ class Ledger:
         return {"LEDGER": str(self.file), "GATE": str(self.gate)}
 
     def lines(self) -> list[Line]:
-        """Everything noted so far."""
-        return [Line(**json.loads(line)) for line in read_whole_lines(self.file)]
+        """Everything noted so far. SIGKILL can cut a write at the end of a page; such a note is left out."""
+        return [Line(**json.loads(line[line.rindex('{"job"') :])) for line in read_whole_lines(self.file)]
 
     def noted(self, what: str, job_id: str | None = None) -> list[Line]:
         """The notes of one kind, of one job if named."""

@@ -142,6 +142,14 @@ def test_a_completion_by_other_than_the_highest_claim_is_reported(scene: Scene, 
     ]
 
 
+def test_a_note_after_a_torn_one_is_read(ledger: Ledger) -> None:
+    note = Line(DONE, "line", 7, 1, 2, "effect")
+    ledger.file.write_text('{"job": "other", "queue": "li')
+    ledger.write(note)
+
+    assert ledger.lines() == [note]
+
+
 def test_a_completion_without_a_finished_run_is_reported(scene: Scene, ledger: Ledger, redis_url: str) -> None:
     ledger.file.write_text("")
     ledger.write(Line(DONE, "line", scene.fences[DONE], 1, 2, "start"))

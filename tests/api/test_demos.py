@@ -62,7 +62,8 @@ def site(processes: StartProcess, api_server: SharedServer) -> Iterator[Site]:
 @pytest.mark.slow
 def test_taskforges_five_minutes(site: Site) -> None:
     worker = site.start_worker()
-    assert httpx.get(f"{site.worker_url}/ready", timeout=10).json() == {"status": "ready", "redis": "ok"}
+    ready = {"status": "ready", "redis": "ok"}
+    eventually_sync(lambda: httpx.get(f"{site.worker_url}/ready", timeout=10).json() == ready)
     assert site.ask("/health").json() == {"status": "ok", "redis": "ok"}
 
     taken = site.ask("/enqueue", method="POST", json={"type": "generate_pdf", "priority": 5, "payload": {}})

@@ -126,6 +126,9 @@ async def _storm(store: Store, crew: Crew, chance: random.Random, *, jobs: int, 
         for count in range(0, jobs, 200):
             await eventually(lambda count=count: len(produced.acknowledged) > count)
         await eventually(lambda: not producer.is_alive())
+        # A quick producer can end before a retry has met a dead job.
+        for verb in team[0].answers.done:
+            await eventually(lambda verb=verb: any(each.answers.done[verb] for each in team))
         for operator in team:
             operator.stop()
             operator.join()

@@ -12,7 +12,7 @@ from leaseforge_api.app import Pages, create_app
 from leaseforge_api.settings import ServerSettings
 from leaseforge_api.version import VERSION
 from leaseforge_auth.access.route_access import AUTH, public
-from leaseforge_console import compat, errors, preferences
+from leaseforge_console import errors, preferences
 from leaseforge_console.account.routes import routes as account_routes
 from leaseforge_console.alerts.routes import routes as alerts_routes
 from leaseforge_console.api_reference.routes import routes as api_reference_routes
@@ -71,7 +71,6 @@ _ROUTES = [
     *waits_routes,
     *workers_routes,
     *preferences.routes,
-    *compat.routes,
     stream_layout,
 ]
 
@@ -110,7 +109,6 @@ def build_pages(settings: ConsoleSettings) -> Pages:
         route_handlers=_ROUTES,
         middleware=[preferences.time_zone_middleware],
         opt={AUTH: "session"},
-        before_request=compat.redirect_old_filters,
         exception_handlers={Exception: answer_error},
     )
     router = Router(

@@ -14,13 +14,14 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.lines import FILE_NAME, MEDIA_TYPE, as_line
 from leaseforge_auth.audit.search import Found, export, search
-from leaseforge_console.audit.views import PAGE_SIZE, AuditQuery, audit_page
+from leaseforge_console.audit.views import PAGE_SIZE, PARAMETERS, AuditQuery, audit_page
 from leaseforge_console.context import Ctx
 from leaseforge_console.forms import by_field
 from leaseforge_console.layout import PageInfo
+from leaseforge_console.list_parameters import refuse_unknown
 
 
-@get("/audit", **permission(Permission.AUDIT_READ))
+@get("/audit", before_request=refuse_unknown(*PARAMETERS), **permission(Permission.AUDIT_READ))
 async def show_audit(ctx: Ctx, before: Annotated[int | None, QueryParameter(ge=1, le=2**53)] = None) -> Response[str]:
     """Lists matching actions, newest first."""
     query = AuditQuery(ctx.request.query_params)
@@ -36,7 +37,7 @@ async def show_audit(ctx: Ctx, before: Annotated[int | None, QueryParameter(ge=1
     return await ctx.render("audit/index.html", page, PageInfo("Audit log", "audit"), status=400 if errors else 200)
 
 
-@get("/audit/export", **permission(Permission.AUDIT_READ))
+@get("/audit/export", before_request=refuse_unknown(*PARAMETERS), **permission(Permission.AUDIT_READ))
 async def export_audit(ctx: Ctx) -> Stream:
     """Downloads all matching actions as JSON lines, oldest first."""
     rows = export(ctx.store, AuditQuery(ctx.request.query_params).export_filter())

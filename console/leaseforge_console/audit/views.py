@@ -27,7 +27,7 @@ KINDS = {
     "refused": "cancelled",
 }
 """The tabs and their icons."""
-_PARAMETERS = ("q", "kind", "id", "user", "action", "target", "result", "since", "until")
+PARAMETERS = ("q", "kind", "id", "user", "action", "target", "result", "since", "until")
 _MAX_TEXT = 200
 _CREDENTIALS = {"session": "Console session", "token": "Access token", "api_token": "API token"}
 
@@ -36,7 +36,7 @@ class AuditQuery:
     """The filters in the URL."""
 
     def __init__(self, parameters: Mapping[str, str]) -> None:
-        self.values = {name: parameters.get(name, "").strip()[:_MAX_TEXT] for name in _PARAMETERS}
+        self.values = {name: parameters.get(name, "").strip()[:_MAX_TEXT] for name in PARAMETERS}
 
     @property
     def has_all_steps(self) -> bool:

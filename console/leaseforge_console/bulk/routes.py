@@ -50,6 +50,7 @@ from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import plural
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
+from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.selection import query_form
@@ -108,7 +109,7 @@ async def read_results(store: Store, operation: BulkOperation) -> OperationView:
     return view
 
 
-@get("/operations", **permission(Permission.JOBS_READ))
+@get("/operations", before_request=refuse_unknown(), **permission(Permission.JOBS_READ))
 async def show_operations(
     ctx: Ctx, tab: Annotated[str, QueryParameter(name="state")] = "", offset: FromQuery[int] = 0
 ) -> Response[Any]:

@@ -21,6 +21,7 @@ from leaseforge_console.context import Ctx
 from leaseforge_console.dead import views
 from leaseforge_console.forms import MAX_TEXT
 from leaseforge_console.layout import PageInfo
+from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.queues import mark_error_group
@@ -40,7 +41,7 @@ async def _load(store: Store, _snapshot: Snapshot, queue: str | None) -> _Data:
     return groups, [await read_results(store, each) for each in trials]
 
 
-@get(["/failed", "/dlq"], **permission(Permission.DLQ_READ))
+@get(["/failed", "/dlq"], before_request=refuse_unknown(), **permission(Permission.DLQ_READ))
 async def list_errors(ctx: Ctx, q: FromQuery[str] = "", offset: FromQuery[int] = 0) -> Response[Any]:
     """Lists the error groups, and the test retries that wait for a decision."""
     search = q.strip()[:MAX_TEXT]

@@ -35,6 +35,7 @@ from leaseforge_console.jobs.routes import describe_search_error, is_search, loa
 from leaseforge_console.jobs.short_ids import expand_short_id
 from leaseforge_console.jobs.views import JobList
 from leaseforge_console.layout import PageInfo
+from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_control.live.poller import Topic
@@ -90,7 +91,7 @@ async def _read_due_times(store: Store, now: datetime, queues: list[str], second
     return DueTimes(seconds, start, await store.run(count_due(queues, ends)), total, within.total(0))
 
 
-@get("/delayed", **permission(Permission.DELAYED_READ))
+@get("/delayed", before_request=refuse_unknown(), **permission(Permission.DELAYED_READ))
 async def list_delayed(
     ctx: Ctx,
     *,

@@ -20,6 +20,7 @@ from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import mute_id
 from leaseforge_console.flash import Link
 from leaseforge_console.layout import PageInfo, is_own
+from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import Pager, offset_pager
@@ -81,7 +82,7 @@ def open_page(snapshot: Snapshot, records: list[IncidentRecord], *, identity: Id
     return IncidentsPage(shown, pager, False, unstored)
 
 
-@get("/incidents", **permission(Permission.SYSTEM_READ))
+@get("/incidents", before_request=refuse_unknown(), **permission(Permission.SYSTEM_READ))
 async def show_incidents(
     ctx: Ctx,
     tab: Annotated[str, QueryParameter(name="state")] = "open",

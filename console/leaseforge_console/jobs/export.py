@@ -20,6 +20,7 @@ from leaseforge_console.context import Ctx
 from leaseforge_console.jobs.export_file import MAX_JOBS, MAX_JOBS_WITH_PAYLOADS, MEDIA_TYPES, Excel, Format, write_file
 from leaseforge_console.jobs.views import jobs_path
 from leaseforge_console.layout import PageInfo
+from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.paths import HOME
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.export import prepare_export
@@ -46,7 +47,7 @@ _CHOICES = {
 }
 
 
-@get("/export", **confirms(catalog.JOBS_EXPORT))
+@get("/export", before_request=refuse_unknown(), **confirms(catalog.JOBS_EXPORT))
 async def choose_format(
     ctx: Ctx, q: FromQuery[str] = "", format: FromQuery[str] = "", payloads: FromQuery[bool] = False
 ) -> Response[Any]:
@@ -68,7 +69,7 @@ async def choose_format(
     return await ctx.render_dialog("jobs/export.html", page, PageInfo("Export jobs", "jobs"))
 
 
-@get(["/export/jobs.csv", "/export/jobs.jsonl"], **performs(catalog.JOBS_EXPORT))
+@get(["/export/jobs.csv", "/export/jobs.jsonl"], before_request=refuse_unknown(), **performs(catalog.JOBS_EXPORT))
 async def export_jobs(
     ctx: Ctx,
     sessions: SessionsDep,
@@ -80,8 +81,7 @@ async def export_jobs(
     format = Format(ctx.request.scope["path"].rpartition(".")[2])
     query = await prepare_export(ctx.action, parse_query(q), format=format.value, with_content=payloads)
     reservation = ctx.console.exports.reserve(ctx.user)
-    old_fields = {"list": "jobs", "whole": payloads}
-    log.info(log_events.JOBS_EXPORTED, format=format.value, with_content=payloads, user=ctx.user, **old_fields)
+    log.info(log_events.JOBS_EXPORTED, format=format.value, with_content=payloads, user=ctx.user)
 
     async def has_ended() -> bool:
         return bool(await sessions.ended([ctx.request.auth]))

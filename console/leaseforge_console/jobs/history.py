@@ -12,7 +12,9 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import Ctx
 from leaseforge_console.filters import STATE_LABELS
 from leaseforge_console.layout import PageInfo
+from leaseforge_console.list_parameters import refuse_unknown
 
+_FILTERS = ("queue", "type", "state", "tag", "created_by")
 PATH = "/jobs/history"
 
 
@@ -27,11 +29,11 @@ class HistoryPage:
     is_on: bool
 
 
-@get(PATH, **permission(Permission.JOBS_READ))
+@get(PATH, before_request=refuse_unknown(*_FILTERS), **permission(Permission.JOBS_READ))
 async def show_history(ctx: Ctx, page: PageDep) -> Response[str]:
     """A page of ended jobs, newest first."""
     query = ctx.request.query_params
-    filters = {name: query.get(name, "") for name in ("queue", "type", "state", "tag", "created_by")}
+    filters = {name: query.get(name, "") for name in _FILTERS}
     jobs: tuple[Job, ...] = ()
     older = None
     found = await ctx.reader.search_history(

@@ -20,6 +20,7 @@ from leaseforge_console.forms import MAX_TEXT, FromForm
 from leaseforge_console.job_detail.action_routes import confirm_action, refuse_if_changed, run_action
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases import views
+from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import leases as actions
@@ -59,7 +60,7 @@ async def _load(
     return views.LeaseList(chosen, running, leases, offset, len(matches), stuck)
 
 
-@get("/leases", **permission(Permission.JOBS_READ))
+@get("/leases", before_request=refuse_unknown(), **permission(Permission.JOBS_READ))
 async def list_leases(
     ctx: Ctx,
     queue: FromQuery[str] = "",

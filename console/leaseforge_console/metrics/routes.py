@@ -17,6 +17,7 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import Ctx
 from leaseforge_console.layout import PageInfo
+from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
 from leaseforge_console.metrics import views
 from leaseforge_console.metrics.views import MetricsData, MetricsQuery
@@ -72,7 +73,12 @@ async def show_metrics(
     return await ctx.render_live("metrics/index.html", page, snapshot=await ctx.snapshot(metrics_query.queue))
 
 
-@get("/metrics/types.csv", dependencies=_DEPENDENCIES, **permission(Permission.METRICS_READ))
+@get(
+    "/metrics/types.csv",
+    before_request=refuse_unknown(),
+    dependencies=_DEPENDENCIES,
+    **permission(Permission.METRICS_READ),
+)
 async def export_metrics(ctx: Ctx, metrics_query: NamedDependency[MetricsQuery]) -> Response[str]:
     """Downloads the table of types."""
     data = await _load(ctx.store, await ctx.snapshot(metrics_query.queue), ctx.console.cache, metrics_query)

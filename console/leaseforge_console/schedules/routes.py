@@ -18,6 +18,7 @@ from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.forms import by_field
 from leaseforge_console.layout import PageInfo
+from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.schedules import action_routes, views
@@ -40,7 +41,7 @@ async def _load_schedule(store: Store, _snapshot: Snapshot, name: str, queue: st
     return await store.run(get_schedule(name, queue=queue))
 
 
-@get("/schedules", **permission(Permission.SCHEDULES_READ))
+@get("/schedules", before_request=refuse_unknown(), **permission(Permission.SCHEDULES_READ))
 async def show_schedules(
     ctx: Ctx, table_query: NamedDependency[TableQuery], queue: FromQuery[str] = ""
 ) -> Response[Any]:

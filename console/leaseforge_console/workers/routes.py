@@ -18,6 +18,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.layout import PageInfo
+from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import TableQuery
@@ -46,7 +47,7 @@ async def _load_worker(store: Store, snapshot: Snapshot, worker_id: str) -> view
     return await _details(store, snapshot, await store.run(get_worker(worker_id)))
 
 
-@get("/workers", **permission(Permission.WORKERS_READ))
+@get("/workers", before_request=refuse_unknown(), **permission(Permission.WORKERS_READ))
 async def list_workers(ctx: Ctx, table_query: NamedDependency[TableQuery]) -> Response[Any]:
     """Shows the latest crashes and all workers."""
     build = partial(views.worker_list, query=table_query)

@@ -82,13 +82,14 @@ def test_a_table_is_shown_a_page_at_a_time() -> None:
     assert (len(last.rows), last.pager.previous, last.pager.next) == (40, "/queues?offset=120", None)
 
 
-@pytest.mark.parametrize("query", ["offset=-5", "offset=99999999999", "sort=%00&by=x&range=y", "only=x&q=%F0%9F%90%9D"])
+@pytest.mark.parametrize("query", ["offset=-5", "offset=99999999999", "sort=%00", "only=x&q=%F0%9F%90%9D"])
 async def test_nonsense_in_the_address_shows_a_list(operator: Visitor, store: Store, query: str) -> None:
     await store.run(enqueue_job(new_job("echo", {}, queue="mail")))
 
     for path in ("/console/queues", "/console/workers", "/console/queues/mail"):
         answer = await operator.get(f"{path}?{query}")
         assert answer.status_code == 200
+    assert (await operator.get(f"/console/queues/mail?{query}&by=x&range=y")).status_code == 200
 
 
 @pytest.mark.parametrize(
@@ -268,7 +269,8 @@ async def test_queue_names_the_job_that_caused_its_debt_and_how_to_forgive_it(op
 
     assert f"in debt, because echo {first[:8]} cost 2,700 units. {forgive}" in await operator.text(PAGE)
     assert "Waits for the rate limit" in await operator.text("/console/jobs")
-    assert "This forgives the debt" in await operator.text(f"{PAGE}/settings/review?rate=3")
+    seen = await operator.seen(f"{PAGE}/settings")
+    assert "This forgives the debt" in await operator.text(f"{PAGE}/settings/review?rate=3&seen={seen}")
 
     await store.run(cancel_job(second, action_id="one"))
     assert (await operator.text(PAGE)).count(forgive) == 1, "the debt stays although no job waits"

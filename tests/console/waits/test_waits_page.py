@@ -200,10 +200,8 @@ async def test_a_limited_account_sees_its_queue_first_and_answers_only_there(adm
     assert "ours" in await admin.text("/console/waits")
 
 
-async def test_a_viewer_gets_no_dialog_and_the_old_link_leads_to_the_approvals(viewer):
+async def test_a_viewer_gets_no_dialog(viewer):
     assert (await viewer.get("/console/waits/confirm?action=approve")).status_code == 403
-    moved = await viewer.get("/console/approvals?queue=line")
-    assert moved.headers["location"] == "/console/waits?queue=line&kind=approval"
 
 
 async def test_lists_of_jobs_offer_neither_run_now_nor_move_for_waits(operator, queue):

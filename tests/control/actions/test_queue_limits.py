@@ -65,12 +65,10 @@ SHOW_NO_CONTENT = """
     /api/schedule-preview /api/schedules /api/sessions /api/system/health /api/system/stats /api/system/version
     /api/tokens /api/users /api/users/{username} /api/users/{username}/sessions /api/workers /api/workers/{worker_id}
     /console/account /console/account/logout /console/account/password /console/account/tokens/new
-    /console/account/tokens/{token_id}/revoke /console/alerts /console/api /console/api/openapi.json /console/approvals
-    /console/audit /console/audit/export /console/dead /console/dead/jobs /console/dead/purge
-    /console/dead/{job_id}/delete /console/delayed/{job_id}/cancel /console/dlq /console/export/dead.csv
-    /console/export/dead.jsonl /console/export/delayed.csv /console/export/delayed.jsonl /console/failed /console/find
+    /console/account/tokens/{token_id}/revoke /console/alerts /console/api /console/api/openapi.json
+    /console/audit /console/audit/export /console/dlq /console/failed
     /console/incidents /console/jobs/suggestions /console/live /console/metrics /console/metrics/types.csv
-    /console/palette /console/queues /console/schedule-preview
+    /console/queues /console/schedule-preview
     /console/schedules /console/system /console/time-zone /console/tokens /console/users /console/users/{username}
     /console/views /console/views/new /console/waits/confirm
     /console/workers /console/workers/{worker_id}

@@ -6,7 +6,6 @@ from typing import TypeVar
 from urllib.parse import urlsplit
 
 from leaseforge.features.journal.settings import JournalSettings
-from leaseforge.model.compat import find_removed_settings
 from leaseforge.model.config import EngineSettings, host_and_port, read_settings, seconds, setting
 from leaseforge.model.errors import FieldProblem, SettingsError
 from leaseforge.model.typed_text import split_list
@@ -90,7 +89,6 @@ class ServerSettings:
         engine = _read(EngineSettings, environ, problems)
         oidc = _read(OidcSettings, environ, problems)
         journal = _read(JournalSettings, environ, problems)
-        problems += find_removed_settings(environ)
         if oidc is not None and auth is not None:
             oidc = _completed(oidc, auth, problems)
         if problems or http is None or auth is None or engine is None or oidc is None or journal is None:

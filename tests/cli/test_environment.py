@@ -9,6 +9,7 @@ import pytest
 
 from leaseforge import Client
 from leaseforge.model.errors import StoreUnavailable
+from leaseforge.model.setting_names import warn_of_misspelled_settings
 from leaseforge_cli.commands import worker
 from leaseforge_cli.exit_codes import ExitCode
 
@@ -23,7 +24,7 @@ MISSPELLED = {
     "leaseforge_log_level": "LEASEFORGE_LOG_LEVEL",
 }
 OTHERS = """
-    LEASEFORGE_METRICS_TOKEN_FILE LEASEFORGE_BACKOFF_BASE LEASEFORGE_VERSION LEASEFORGE_WORKERS LEASEFORGE_PORT
+    LEASEFORGE_METRICS_TOKEN_FILE LEASEFORGE_TEST_SEED LEASEFORGE_VERSION LEASEFORGE_WORKERS LEASEFORGE_PORT
     LEASEFORGE_SERVER_PORT LEASEFORGE_REDIS_PORT_6379_TCP_ADDR LEASEFORGE_REDIS_SERVICE_HOST
     LEASEFORGE_GATEWAY_SERVICE_PORT_GRPC CONCURRENCY LEASEFORGE_QUEUE LEASEFORGE_URL LEASEFORGE_TIMEOUT LEASEFORGE_NAME
 """
@@ -43,6 +44,14 @@ def test_misspelled_setting_warns_once_without_its_value(arguments):
     assert ended.stderr.splitlines() == [
         f"{name} is not a setting, and has no effect. Did you mean {intended}?" for name, intended in MISSPELLED.items()
     ]
+
+
+def test_unknown_setting_without_a_similar_one_is_reported(monkeypatch, caplog):
+    monkeypatch.setenv("LEASEFORGE_BACKOFF_BASE", "5")
+
+    warn_of_misspelled_settings.__wrapped__()
+
+    assert "LEASEFORGE_BACKOFF_BASE is not a setting of Leaseforge" in caplog.text
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ import leaseforge_console
 import leaseforge_control
 import leaseforge_worker
 from leaseforge.model.config import Setting, declared_settings
-from leaseforge.model.setting_names import PREFIX, SETTINGS, find_intended_setting
+from leaseforge.model.setting_names import PREFIX, SETTINGS, is_unknown_setting
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_worker.queue_order import QueueSelection
 
@@ -169,4 +169,4 @@ def test_no_variable_of_a_shipped_file_looks_misspelled() -> None:
     names = {name.decode() for text in texts for name in re.findall(rb"LEASEFORGE_\w*[A-Z]\b", text)}
 
     assert len(names) > 50
-    assert [name for name in names if find_intended_setting(name)] == []
+    assert [name for name in names if is_unknown_setting(name)] == []

@@ -3,10 +3,11 @@
 import pickle
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 
-from leaseforge import App, Client, Context, JobRef, Retry, Worker, task
+from leaseforge import App, BadInput, Client, Context, JobRef, Retry, Worker, named_job, task
 from leaseforge.tasks.errors import TaskError
 from leaseforge.testing import run_task
 
@@ -40,13 +41,14 @@ def test_a_pickled_job_reference_keeps_its_task() -> None:
     assert pickle.loads(pickled).task is ping
 
 
-def test_a_job_reference_pickled_by_release_f5f4e919_loads() -> None:
-    pickled = (
-        b"\x80\x04\x95T\x00\x00\x00\x00\x00\x00\x00\x8c\x0fleaseforge.jobs\x94\x8c\x06JobRef\x94\x93\x94)\x81\x94}\x94("
-        b"\x8c\x02id\x94\x8c\x011\x94\x8c\x05queue\x94\x8c\x07default\x94\x8c\x07created\x94\x88\x8c\x04task\x94Nub."
-    )
-
-    assert pickle.loads(pickled) == JobRef("1", "default", True)
+@pytest.mark.parametrize(
+    ("option", "advice"),
+    [("delay_ms", "did you mean delay, in seconds"), ("unique_key", "did you mean unique"), ("payload", "position")],
+)
+def test_unknown_option_never_becomes_an_argument(option, advice):
+    for create in (ping.job, lambda **options: ping.using(**options).job(), partial(named_job, "ping")):
+        with pytest.raises(BadInput, match=advice):
+            create(**{option: 500})
 
 
 @pytest.mark.parametrize("option", ["retries", "retry"])

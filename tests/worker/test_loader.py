@@ -199,17 +199,29 @@ def around(registry: Registry, name: str) -> list[str]:
         ("unused", ["author_tasks"], "author_hooks:app", ["outer", "inner"]),
         ("unused", ["author_tasks"], "author_hooks", ["outer", "inner"]),
         ("unused", ["author_tasks", "author_hooks"], None, ["outer", "inner"]),
-        ("unused", ["author_tasks"], None, ["x"]),
     ],
 )
-@pytest.mark.filterwarnings("ignore:Middleware at the top of a module")
-def test_middleware_of_a_module_applies_only_without_an_app(
+def test_app_chooses_the_middleware(
     write: Write, tmp_path: Path, imported: str, targets: list[str], app: str | None, hooks: list[str]
 ) -> None:
     write("author_hooks.py", HOOKS + "unused = Hooks('x')\napp = App(middleware=[Hooks('outer'), Hooks('inner')])\n")
     write("author_tasks.py", GOOD + f"from author_hooks import {imported}\n@task\ndef t(ctx): ...\n")
 
     assert around(load_tasks(targets, app=app, folder=tmp_path), "t") == hooks
+
+
+def test_middleware_that_nothing_uses_stops_the_start(write: Write, tmp_path: Path) -> None:
+    write("author_tasks.py", HOOKS + GOOD + "audit = Hooks('audit')\n")
+
+    with pytest.raises(LoadError, match=r"no task uses the middleware author_tasks\.audit: add it to App"):
+        load_tasks(["author_tasks"], folder=tmp_path)
+
+
+@pytest.mark.parametrize("target", ["author_tasks", "author_tasks:send"])
+def test_middleware_of_another_task_is_no_mistake(write: Write, tmp_path: Path, target: str) -> None:
+    write("author_tasks.py", HOOKS + GOOD + "audit = Hooks('audit')\n@task(middleware=[audit])\ndef t(ctx): ...\n")
+
+    assert "send" in load_tasks([target], folder=tmp_path)
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,6 @@ from leaseforge.features.bulk.actions import list_operations
 from leaseforge.model.jobs import JobState
 from leaseforge.model.limits import MAX_PAGE
 from leaseforge.store.async_store import Store
-from leaseforge_api.compat import list_notices
 from leaseforge_api.events.schemas import (
     EventTopic,
     GoneEvent,
@@ -47,7 +46,6 @@ _NAMES = {
     EventTopic.WORKERS: "worker",
     EventTopic.OPERATIONS: "operation",
     EventTopic.INCIDENTS: "incident",
-    EventTopic.NOTICES: "notice",
 }
 
 
@@ -107,7 +105,6 @@ class EventFeed:
         found |= {(EventTopic.WORKERS, info.id): worker_event(info) for info in snapshot.workers}
         found |= {(EventTopic.OPERATIONS, one.id): operation_event(one) for one in operations.items}
         found |= {(EventTopic.INCIDENTS, key): incident_response(one) for key, one in snapshot.incident_records.items()}
-        found |= {(EventTopic.NOTICES, key): one for key, one in list_notices(snapshot.incidents).items()}
         self._note(found, died, snapshot.now)
         return self._number
 

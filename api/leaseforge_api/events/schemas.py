@@ -23,7 +23,6 @@ class EventTopic(StrEnum):
     WORKERS = "workers"
     OPERATIONS = "operations"
     INCIDENTS = "incidents"
-    NOTICES = "notices"
 
     @property
     def permission(self) -> Permission:
@@ -37,7 +36,6 @@ _PERMISSIONS = {
     EventTopic.WORKERS: Permission.WORKERS_READ,
     EventTopic.OPERATIONS: Permission.JOBS_READ,
     EventTopic.INCIDENTS: Permission.SYSTEM_READ,
-    EventTopic.NOTICES: Permission.SYSTEM_READ,
 }
 
 

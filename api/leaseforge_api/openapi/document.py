@@ -12,7 +12,6 @@ from typing import Any
 import msgspec
 
 from leaseforge.model.query import STATE_NAMES
-from leaseforge_api.compat import hide_old_fields
 from leaseforge_api.errors import MEDIA_TYPE, Problem
 from leaseforge_api.openapi.names import PUBLISHED_NAMES
 from leaseforge_api.paging import PageResponse
@@ -63,7 +62,6 @@ def document(schema: dict[str, Any], *, root_path: str = "") -> dict[str, Any]:
         for path, operations in schema["paths"].items()
     }
     schemas = _with_plain_any(schema["components"]["schemas"] | _structs())
-    hide_old_fields(schemas)
     schemas = {name: schemas[name] for name in sorted(_needed(paths, schemas))}
     _add_examples(paths, _take_examples(schemas))
     problems = {

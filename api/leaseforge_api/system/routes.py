@@ -13,7 +13,6 @@ from leaseforge.features.journal.lag import read_journal_lag
 from leaseforge.features.workers.model import WorkerState, separate_claimed_ahead
 from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.jobs import JobState
-from leaseforge_api.compat import repeat_with_old_kinds
 from leaseforge_api.dependencies import StoreDep
 from leaseforge_api.settings import ServerSettings
 from leaseforge_api.system.schemas import Stats, SystemHealth, Version, finding, journal_health, redis_health
@@ -72,7 +71,7 @@ async def health(request: Request[Any, Any, Any], store: StoreDep, live: NamedDe
     journal = journal_health(await store.run(read_journal_lag()), error=error)
     snapshot = await live.snapshot()
     known = {key for key, record in snapshot.incident_records.items() if record.is_known}
-    found = list(repeat_with_old_kinds(finding(each) for each in snapshot.incidents if each.key not in known))
+    found = [finding(each) for each in snapshot.incidents if each.key not in known]
     return SystemHealth("degraded" if found else "ok", redis, journal, found[:_MAX_FINDINGS], len(found))
 
 

@@ -10,7 +10,6 @@ from leaseforge.model.config import seconds
 from leaseforge_cli.api_client.client import api_credentials
 from leaseforge_cli.api_client.output import SettingType, json_option, print_fields, print_json
 from leaseforge_cli.api_client.settings import api_url
-from leaseforge_cli.compat import add_old_loadgen_fields
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 from leaseforge_cli.loadgen.generator import KINDS, JobMix, Load, LoadGenerator
 from leaseforge_cli.loadgen.result import RATE_TOLERANCE, LoadResult
@@ -142,7 +141,7 @@ def _end_progress() -> None:
 def _show(load: Load, result: LoadResult, *, as_json: bool) -> None:
     summary = _summary(load, result)
     if as_json:
-        print_json(add_old_loadgen_fields(summary))
+        print_json(summary)
         return
     latency = summary["latency_ms"]
     kinds = ", ".join(f"{kind} {count:,}" for kind, count in sorted(result.accepted.items()))

@@ -1,11 +1,10 @@
-"""Lets the methods of the clients take Enum members, subclasses of str, int and float, and old arguments."""
+"""Lets the methods of the clients take Enum members, and subclasses of str, int and float."""
 
 import functools
 import inspect
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from leaseforge.client.compat import call_with_old_arguments
 from leaseforge.model.payloads import to_plain
 
 C = TypeVar("C", bound=type)
@@ -24,7 +23,7 @@ def convert_arguments(client: C) -> C:
 def _wrap_method(method: Callable[..., Any]) -> Callable[..., Any]:
     def call(client: Any, /, *args: Any, **options: Any) -> Any:
         options = {name: to_plain(value) for name, value in options.items()}
-        return call_with_old_arguments(client, method, tuple(map(to_plain, args)), options)
+        return method(client, *map(to_plain, args), **options)
 
     async def call_async(client: Any, /, *args: Any, **options: Any) -> Any:
         return await call(client, *args, **options)

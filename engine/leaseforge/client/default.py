@@ -18,11 +18,11 @@ from leaseforge.client.async_client import AsyncClient
 from leaseforge.client.plans import check_timeout, job_ref
 from leaseforge.client.sync_client import Client
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.model.compat import caller_stacklevel
 from leaseforge.model.config import EagerMode
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.hints import refuse_await
 from leaseforge.model.job_request import JobRef, NewJob
+from leaseforge.model.mistakes import caller_stacklevel
 from leaseforge.model.redis_url import Secret, parse_redis_url
 from leaseforge.model.times import Seconds
 from leaseforge.tasks.current import running_attempt, worker_urls

@@ -22,7 +22,6 @@ from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
 from leaseforge.features.search.composition import Composition
 from leaseforge.features.search.counts import JobCounts, count_jobs
 from leaseforge.features.search.family import Family
-from leaseforge.model.compat import BY_KEYWORD
 from leaseforge.model.job_request import NO_PAYLOAD, JobOrId
 from leaseforge.model.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
 from leaseforge.model.query import parse_query
@@ -78,7 +77,7 @@ class Client:
     def enqueue(self, task: str, payload: object = None, /, **options: Unpack[JobOptions]) -> JobRef[Any]: ...
     def enqueue(
         self,
-        task: Task[Any, Any] | NewJob[Any] | str = BY_KEYWORD,
+        task: Task[Any, Any] | NewJob[Any] | str,
         payload: object = NO_PAYLOAD,
         /,
         **options: Unpack[JobOptions],

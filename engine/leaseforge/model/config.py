@@ -15,7 +15,6 @@ from dataclasses import MISSING, dataclass, field
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
-from leaseforge.model.compat import read_variable
 from leaseforge.model.errors import BadInput, FieldProblem, SettingsError
 from leaseforge.model.redis_url import Secret, parse_redis_url
 from leaseforge.model.sockets import find_all_interfaces
@@ -154,7 +153,7 @@ def host_and_port(text: str) -> tuple[str, int]:
 
 def _read_text(declared: Setting, environ: Mapping[str, str]) -> str | None:
     """Returns the value of the variable or, for a secret, of the file that the `_FILE` variable names."""
-    text = read_variable(declared.env, environ)
+    text = environ.get(declared.env)
     if text is not None and not unquote(text):
         text = None
     file = unquote(environ.get(f"{declared.env}_FILE", "")) if declared.secret else ""

@@ -1,4 +1,4 @@
-"""Warns of environment variables that look like misspelled settings.
+"""Warns of environment variables that look like settings, but are not.
 
 The names are listed here, because a process imports only its own settings. A test compares them with the declarations.
 """
@@ -29,30 +29,34 @@ SETTINGS = frozenset((*_PLAIN.split(), *_SECRETS.split(), *(f"{name}_FILE" for n
 """The names without their prefix."""
 
 _OTHER_USES = re.compile(
-    r"TRACEBACK|BACKOFF_(BASE|CAP)|OIDC_ALLOWED_ORIGINS"  # for bug reports, and old spellings
+    r"TRACEBACK|TEST_\w+"  # for bug reports, and for our tests
     r"|TASKS|WORKERS|(GATEWAY_)?BIND|(SERVER|WORKER|GATEWAY)_(IMAGE|MEMORY)"  # the Compose file
     r"|(\w+_)?(SERVICE_(HOST|PORT\w*)|PORT(_\d+_\w+)?)"  # Kubernetes sets these for each service named leaseforge-*
 )
 _MIN_SIMILARITY = 0.7
 
 
-def find_intended_setting(variable: str) -> str | None:
-    """Returns the setting that is close to a variable that nothing reads."""
-    if not variable.upper().startswith(PREFIX):
-        return None
+def is_unknown_setting(variable: str) -> bool:
+    """Returns whether a variable has our prefix, but nothing reads it."""
     name = variable.upper().removeprefix(PREFIX)
-    if (variable.isupper() and name in SETTINGS) or _OTHER_USES.fullmatch(name):
-        return None
+    is_setting = variable.isupper() and name in SETTINGS
+    return variable.upper().startswith(PREFIX) and not is_setting and not _OTHER_USES.fullmatch(name)
+
+
+def _find_similar_setting(name: str) -> str | None:
     if name.startswith("REDIS_"):  # the URL has the host, the password and all else
-        return f"{PREFIX}REDIS_URL"
+        return "REDIS_URL"
     longer = [each for each in (f"WORKER_{name}", f"WORKER_{name}_MB", f"{name}_SECONDS") if each in SETTINGS]
     similar = longer or difflib.get_close_matches(name, SETTINGS, n=1, cutoff=_MIN_SIMILARITY)
-    return PREFIX + similar[0] if similar else None
+    return similar[0] if similar else None
 
 
 @cache
 def warn_of_misspelled_settings() -> None:
     """Checks the environment once in a process. A value may be a secret, so it is never shown."""
-    for variable in sorted(os.environ):
-        if intended := find_intended_setting(variable):
-            warn_once(f"{variable} is not a setting, and has no effect. Did you mean {intended}?")
+    for variable in filter(is_unknown_setting, sorted(os.environ)):
+        name = variable.upper().removeprefix(PREFIX)
+        if similar := _find_similar_setting(name):
+            warn_once(f"{variable} is not a setting, and has no effect. Did you mean {PREFIX}{similar}?")
+        elif "_" in name:  # a single word, as in LEASEFORGE_URL, is usually the application's own variable
+            warn_once(f"{variable} is not a setting of Leaseforge. See docs/reference/configuration.md")

@@ -12,7 +12,6 @@ from importlib.metadata import version
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
-from leaseforge.model.compat import add_old_loops
 from leaseforge.model.typed_text import unquote
 from leaseforge.observability.heartbeats import LoopHeartbeats
 
@@ -122,7 +121,7 @@ def process_metrics(heartbeats: LoopHeartbeats) -> Iterator[Metric]:
     build.add_metric([version("leaseforge")], 1)
     yield build
     ages = GaugeMetricFamily("leaseforge_loop_age_seconds", "Time since a loop's last sign of life", labels=["loop"])
-    for loop, age in add_old_loops(heartbeats.ages_s()).items():
+    for loop, age in heartbeats.ages_s().items():
         ages.add_metric([loop], age)
     yield ages
     crashes = CounterMetricFamily(

@@ -153,7 +153,7 @@ async def test_an_accounts_sixth_is_refused_and_everybodys_twenty_first(
 @pytest.mark.parametrize(
     ("body", "fields"),
     [
-        ({}, ["action"]),
+        ({}, ["action", "q"]),
         ({"action": "delete"}, ["q"]),
         ({"action": "explode", "q": "queue:default"}, ["action"]),
         ({"action": "retry", "q": ""}, ["q"]),

@@ -38,7 +38,7 @@ from tests.support import eventually
 
 pytestmark = pytest.mark.slow
 
-ALL = ["queues", "jobs", "workers", "operations", "incidents", "notices"]
+ALL = ["queues", "jobs", "workers", "operations", "incidents"]
 
 
 @dataclass

@@ -80,8 +80,4 @@ async def test_a_damaged_queue_and_a_silent_worker_are_found(
     await store.run(enqueue_job(new_job("echo", delay_ms=60_000)))
     redis_client.set(queue_key("default", "dead"), "foreign")
 
-    assert await kinds(client, admin) == [
-        ("queue_damaged", "default"),
-        ("foreign_keys", "default"),
-        ("worker_lost", None),
-    ]
+    assert await kinds(client, admin) == [("queue_damaged", "default"), ("worker_lost", None)]

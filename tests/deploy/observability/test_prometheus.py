@@ -150,8 +150,6 @@ def test_the_document_lists_what_each_process_reports(installation: Installation
     url = {"server": installation.servers[0], "worker": worker, "parent": installation.parent}[part]
     expected = documented(HEADINGS[part])
     absent = {"leaseforge_loop_crashes"}
-    if part == "worker":  # the manual leaves out old names
-        expected["leaseforge_redis_words_seconds"] = expected["leaseforge_redis_progress_seconds"]
     if part == "parent":  # it has no loops
         del expected["leaseforge_loop_age_seconds"]
         absent.add("leaseforge_loop_age_seconds")

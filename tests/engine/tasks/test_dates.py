@@ -112,17 +112,15 @@ def test_subclass_is_a_start_time_an_expiry_and_the_end_of_a_pause(redis_url):
         assert client.queue("default").paused_until == soon
 
 
-@pytest.mark.parametrize(("is_used", "state"), [(False, "completed"), (True, "dead")])
-def test_task_can_ignore_a_step_result_whose_subclass_does_not_fit_its_annotation(is_used, state):
+def test_step_result_whose_subclass_does_not_fit_its_annotation_is_refused_like_a_plain_date():
     def export() -> list[dict[str, float]]:
         return [{"day": Timestamp(2030, 1, 1), "total": 4.5}]
 
     @task
     def report():
-        rows = Steps().run("export", export)
-        return len(rows) if is_used else 0
+        Steps().run("export", export)
 
-    assert run_task(report).state == state
+    assert run_task(report).state == "dead"
 
 
 def test_subclass_as_an_annotation_is_refused_because_the_step_would_return_a_plain_value():

@@ -21,7 +21,7 @@ async def run(name: str, payload: bytes) -> Any:
 
 
 def test_the_demo_tasks_are_those_of_the_docs() -> None:
-    assert TASKS.names() == ("demo_report", "echo", "fail", "generate_pdf", "sleep")
+    assert TASKS.names() == ("echo", "fail", "generate_pdf", "sleep")
 
 
 async def test_echo_answers_its_payload() -> None:

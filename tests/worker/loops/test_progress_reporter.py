@@ -205,7 +205,4 @@ async def test_progress_that_breaks_the_script_is_dropped_and_the_rest_is_sent()
         await harness.reporter.run_once()
 
     assert harness.settled == [bad, good]
-    assert [(entry["event"], entry["job_id"]) for entry in logs] == [
-        ("progress_refused", bad.claim.id),
-        ("words_refused", bad.claim.id),
-    ]
+    assert [(entry["event"], entry["job_id"]) for entry in logs] == [("progress_refused", bad.claim.id)]

@@ -61,10 +61,4 @@ def generate_pdf(ctx: Context, payload: PdfPayload | None) -> bytes:
     return one_page(page.title, [*page.lines, f"Job {ctx.job_id}, attempt {ctx.attempt}"])
 
 
-@task(max_attempts=3, retry_delay=1)
-def demo_report(ctx: Context) -> bytes:
-    """Returns a PDF. It stays for the jobs and programs of earlier releases."""
-    return one_page("Weekly report", [f"Job {ctx.job_id}"])
-
-
-TASKS = Registry([echo, sleep, fail, generate_pdf, demo_report])
+TASKS = Registry([echo, sleep, fail, generate_pdf])

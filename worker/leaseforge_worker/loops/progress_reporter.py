@@ -13,7 +13,6 @@ from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
-from leaseforge_worker.monitoring.compat import log_error_with_old_name
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.runtime.periodic import PeriodicLoop
 
@@ -109,9 +108,7 @@ class ProgressReporter:
                 for job in reporting:
                     await self._send(queue, [job])
                 return
-            log_error_with_old_name(
-                log, log_events.PROGRESS_REFUSED, queue=queue, job_id=reporting[0].claim.id, error=str(error)
-            )
+            log.error(log_events.PROGRESS_REFUSED, queue=queue, job_id=reporting[0].claim.id, error=str(error))
             replies = [ResultCode.OK] * len(calls)
         else:
             if calls:

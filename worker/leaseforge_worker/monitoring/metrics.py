@@ -22,7 +22,6 @@ from leaseforge.observability.metrics import (
     render_metrics,
 )
 from leaseforge_worker.monitoring.attempts import AttemptCounter
-from leaseforge_worker.monitoring.compat import OLD_CALLS
 
 CALLS = {
     "claim": "Calls to Redis that claimed jobs; a call that also settled jobs counts in both",
@@ -164,8 +163,6 @@ def _since_start(metrics: WorkerMetrics) -> Iterator[Metric]:
     for name, text in CALLS.items():
         taken: dict[tuple[str, ...], Histogram] = {(): metrics.calls.get(name) or Histogram(CALL_BOUNDS_S)}
         yield histogram(f"leaseforge_redis_{name}_seconds", text, [], taken)
-        if name in OLD_CALLS:
-            yield histogram(f"leaseforge_redis_{OLD_CALLS[name]}_seconds", text, [], taken)
 
 
 def _by_one_label(durations: HistogramByLabel) -> dict[tuple[str, ...], Histogram]:

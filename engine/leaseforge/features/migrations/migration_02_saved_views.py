@@ -3,7 +3,6 @@
 from itertools import chain
 from urllib.parse import parse_qsl, urlencode
 
-from leaseforge.compat.search import query_from_link
 from leaseforge.features.migrations.conversion import (
     AUTH_PREFIX,
     Conversion,
@@ -11,6 +10,7 @@ from leaseforge.features.migrations.conversion import (
     command_call,
     read_hash,
 )
+from leaseforge.features.migrations.stored_filters import query_from_link
 from leaseforge.model.errors import BadInput
 from leaseforge.store.call import Plan
 

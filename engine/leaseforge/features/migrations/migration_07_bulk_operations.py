@@ -5,9 +5,9 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.compat.search import query_from_filter
 from leaseforge.features.bulk.calls import drop_progress_call
 from leaseforge.features.migrations.conversion import Conversion, ConversionContext, command_call, read_hash
+from leaseforge.features.migrations.stored_filters import query_from_filter
 from leaseforge.model.errors import BadInput
 from leaseforge.model.keys import system_key
 from leaseforge.store.call import Pipeline, Plan

@@ -9,7 +9,6 @@ import msgspec
 import pytest
 from pydantic import BaseModel
 
-from leaseforge import named_job
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.job_actions import delete_job
 from leaseforge.model.errors import IdempotencyConflict
@@ -88,17 +87,6 @@ def test_a_key_that_a_release_stored_matches(live_queue: LiveQueue, stored: str)
         ("duplicate", first),
         ("refused", first),
     ]
-
-
-def test_a_key_that_layout_1_stored_with_a_kind_of_backoff_matches(live_queue: LiveQueue) -> None:
-    stored = stored_form(b"1", options='{"m":3,"b":"fixed","bb":40000,"bc":60000}')
-    live_queue.raw.set(live_queue.key(STORED_KEY), f"{stored} {live_queue.add()}", px=60_000)
-    old = {"max_attempts": 3, "backoff": "fixed", "backoff_base_ms": 40_000, "backoff_cap_ms": 60_000}
-
-    with pytest.deprecated_call():
-        again = named_job("pay", 1, queue="line", idempotency_key="order-7", **old)
-
-    assert live_queue.run(enqueue_job(again)).answer == "duplicate"
 
 
 def test_every_process_of_the_layout_can_read_a_new_key(live_queue: LiveQueue) -> None:

@@ -4,7 +4,7 @@ import random
 from collections.abc import Generator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from hashlib import sha1
+from hashlib import sha1, sha256
 from itertools import islice
 from typing import Any, TypeVar
 
@@ -387,3 +387,9 @@ def test_a_definition_with_a_cost_equals_the_one_that_is_read_back():
     job, when = named_job("report", cost=5), Schedule(every=600)
 
     assert pack_definition(job, when) == pack_definition(replace(job, cost=5.0), when)
+
+
+def test_a_definition_has_the_bytes_that_release_1_6_0_writes():
+    packed = pack_definition(named_job("report", {"day": 1}, queue="mail", max_attempts=3), Schedule(every=60))
+
+    assert sha256(packed).hexdigest() == "e8ed7d94f99520ce807ca9e6d6fdf31f195a3e7d72ee5ecd6b203c6ba05a35ec"

@@ -1,4 +1,4 @@
-"""Converts the filters of the first release to queries."""
+"""Converts the filters that layout 1 stored in saved views and bulk operations to queries."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -6,13 +6,13 @@ from typing import Any
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.query import JobQuery
 
-LINK_PARAMETERS = frozenset({"queue", "state", "group", "type", "tag", "text", "operation", "within"})
+_LINK_PARAMETERS = frozenset({"queue", "state", "group", "type", "tag", "text", "operation", "within"})
 _STATES_OF_LISTS = {"jobs": None, "dead": ("dead",), "delayed": ("scheduled", "retrying")}
 
 
 def query_from_link(list_name: str, parameters: Mapping[str, str]) -> JobQuery:
-    """Converts a link or saved view of the list `jobs`, `dead` or `delayed`. Raises BadInput."""
-    given = {name: parameters[name] for name in LINK_PARAMETERS if parameters.get(name)}
+    """Converts the link of a saved view of the list `jobs`, `dead` or `delayed`. Raises BadInput."""
+    given = {name: parameters[name] for name in _LINK_PARAMETERS if parameters.get(name)}
     within = given.pop("within", "0")
     if not (within.isascii() and within.isdecimal() and len(within) < 10):
         raise BadInput([FieldProblem("within", "must be a whole number of seconds")])

@@ -161,8 +161,8 @@ test-newest: .venv/.installed-dev ## try the wheel with the newest packages that
 test-oldest: .venv/.installed-dev ## try the wheel with the oldest packages that pyproject.toml allows
 	LEASEFORGE_TEST_PACKAGES=oldest $(BIN)/pytest tests/contracts/test_wheel.py
 
-test-previous: browser programs ## run the tests of an earlier release against this code (RELEASE=f322eb05)
-	@[ -n "$(RELEASE)" ] || { echo "Name the commit of the release, such as RELEASE=f322eb05." >&2; exit 2; }
+test-previous: browser programs ## run the tests of the previous release against this code (RELEASE=d92c90dd)
+	@[ -n "$(RELEASE)" ] || { echo "Name the commit of the release, such as RELEASE=d92c90dd." >&2; exit 2; }
 	rm -rf build/previous && mkdir -p build/previous
 	git archive $(RELEASE) -- . $(addprefix :!,$(PRODUCT)) | tar -x -C build/previous
 	ln -s $(addprefix ../../,$(PRODUCT)) build/previous

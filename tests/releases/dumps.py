@@ -72,12 +72,14 @@ class Release:
 RELEASES = sorted(
     (Release(file.parent.name) for file in FOLDER.glob("*/readable.json")), key=lambda release: release.facts["date"]
 )
+LATEST = RELEASES[-1]
+"""The data of every release must open. Only the programs and processes of this one must keep working."""
 
 
 def as_cases(releases: Iterable[Release]) -> list[Any]:
     """Returns a test case for each release. All but that of the latest release have the mark `slow`."""
     return [
-        pytest.param(release, id=release.commit, marks=() if release == RELEASES[-1] else pytest.mark.slow)
+        pytest.param(release, id=release.commit, marks=() if release == LATEST else pytest.mark.slow)
         for release in releases
     ]
 

@@ -1,34 +1,41 @@
 """Lists what programs can rely on: names, signatures, flags, settings, routes, fields, metrics and log events.
 
-`python tests/releases/surface.py` prints the list for the code on the import path. It must work with every release.
+`python tests/releases/surface.py` prints the list for the code on the import path. It leaves out what the manual
+does not show. It must also work with the code of the latest release.
 """
 
 import dataclasses
 import enum
 import importlib
-import importlib.util
 import inspect
 import json
 import pkgutil
 import re
 import typing
-import warnings
 from pathlib import Path
 
 import click
 
 import leaseforge
+from leaseforge.observability import log_events as events
+from leaseforge_api.grpc import queue_pb2
+from leaseforge_api.openapi.document import document as openapi_document
+from leaseforge_api.settings import ServerSettings
+from leaseforge_console.app import create_server_app
 
 PACKAGES = ("leaseforge", "leaseforge_api", "leaseforge_auth", "leaseforge_cli", "leaseforge_worker")
 DOCUMENTED = {
     "leaseforge": None,
     "leaseforge.testing": None,
-    "leaseforge.testing.fixtures": ("leaseforge_server_url", "leaseforge_url", "leaseforge_client"),
-    "leaseforge.tasks": ("PermanentFailure", "task"),
-    "leaseforge.logs": ("configure",),
-    "leaseforge.observability.logging": ("configure_logging", "JobFilter"),
-    "leaseforge.embedded.server": ("EmbeddedServer",),
-    "leaseforge.django": ("Backend",),
+    "leaseforge.testing.fixtures": ("leaseforge_url", "leaseforge_client"),
+    "leaseforge.client.plans": ("LimitChanges",),
+    "leaseforge.model.jobs": ("Attempt", "JobError", "LogLine", "Progress"),
+    "leaseforge.model.steps": ("Child",),
+    "leaseforge.tasks.context": ("JobFacts",),
+    "leaseforge.observability.logging": ("configure_logging", "JobFilter", "add_job_fields"),
+    "leaseforge.sentry": ("LeaseforgeIntegration",),
+    "leaseforge.sqlalchemy": ("enqueue_on_commit",),
+    "leaseforge.django": ("Backend", "task_job", "task_options"),
     "leaseforge.django.tasks": (),
     "leaseforge.celery": None,
     "leaseforge.celery.canvas": ("Signature", "group", "signature"),
@@ -44,30 +51,35 @@ DOCUMENTED = {
         *("READY_STATES", "UNREADY_STATES", "PROPAGATE_STATES", "EXCEPTION_STATES", "ALL_STATES"),
     ),
     "leaseforge.celery.utils.log": ("get_task_logger",),
-    "leaseforge_worker.pdf": ("one_page",),
     "leaseforge_worker.demo.pdf": ("one_page",),
-    "leaseforge_worker.worker": ("Worker",),
 }
-"""The modules that the docs or examples of a release import, and their names. None stands for `__all__`."""
-UNLISTED = (
-    *("Answer", "Backoff", "Enqueued", "InvalidTransition", "Options", "Registry", "new_job"),
-    *("Trial", "TrialFailed"),
-)
-"""Names that still work although `__all__` no longer has them."""
+"""The modules that the manual or the examples show, and their names. None stands for `__all__`."""
+SHOWN_MEMBERS = {
+    "leaseforge.BulkOperation": (
+        *("id", "state", "counts", "is_cut", "sample", "queues", "error"),
+        *("created_at", "started_at", "ended_at"),
+    ),
+    "leaseforge.FunctionTask": ("enqueue", "aenqueue", "job", "using", "name", "queue"),
+    "leaseforge.NewJob": ("id", "type", "queue", "payload"),
+    "leaseforge.Task": ("enqueue", "aenqueue", "job", "using", "name", "queue"),
+    "leaseforge.Worker": ("__init__", "start", "stop", "ask_to_stop", "wait", "run", "run_until_idle"),
+    "leaseforge.model.steps.Child": ("id", "queue", "state", "result", "error"),
+}
+"""The classes of which the manual shows only some members."""
+HIDDEN_MEMBERS = {
+    "leaseforge.AsyncClient": ("run",),
+    "leaseforge.Client": ("run",),
+    "leaseforge.JobHandle": ("get", "ready", "revoke", "state", "status"),
+    "leaseforge.JobRef": ("result", "aresult"),
+    "leaseforge.celery.Celery": (
+        *("create_job", "handle_event", "is_proxy", "load_child_limits", "load_concurrency", "load_queues"),
+        *("load_schedules", "needs_child_processes", "route_call", "set_peers", "warn_of_settings"),
+    ),
+    "leaseforge.celery.Task": ("caller", "leaseforge_task", "task_options"),
+}
+"""The members that only Leaseforge uses, or that only explain a mistake."""
 ROOT = Path(leaseforge.__file__).parents[2]
 SIMPLE = (bool, int, float, str, type(None))
-
-
-def find(*names):
-    """Returns the first of the modules that exists, or None."""
-    for name in names:
-        try:
-            spec = importlib.util.find_spec(name)
-        except ModuleNotFoundError:
-            continue
-        if spec:
-            return importlib.import_module(name)
-    return None
 
 
 def python_names():
@@ -75,10 +87,11 @@ def python_names():
         if path == "leaseforge.django.tasks":  # importing it needs a configured Django
             if (ROOT / "engine/leaseforge/django/tasks.py").exists():
                 yield path
-        elif module := find(path):
-            for name in (*module.__all__, *UNLISTED) if names is None else names:
-                if hasattr(module, name):
-                    yield from describe(f"{path}.{name}", getattr(module, name))
+            continue
+        module = importlib.import_module(path)
+        for name in module.__all__ if names is None else names:
+            if hasattr(module, name):
+                yield from describe(f"{path}.{name}", getattr(module, name))
 
 
 def describe(name, value):
@@ -96,8 +109,9 @@ def members(name, cls):
     if issubclass(cls, BaseException):
         yield from (f"{name} is {base.__name__}" for base in cls.__mro__[1:-1])
     for base in ours:
-        yield from (f"{name}.{field}" for field in vars(base).get("__annotations__", ()) if field[0] != "_")
-        for member in vars(base):
+        fields = vars(base).get("__annotations__", ())
+        yield from (f"{name}.{field}" for field in fields if field[0] != "_" and is_shown(name, field))
+        for member in (member for member in vars(base) if is_shown(name, member)):
             value = inspect.getattr_static(cls, member)
             value = getattr(value, "_plan", None) or getattr(value, "__func__", value)
             if member == "__init__":
@@ -106,6 +120,10 @@ def members(name, cls):
                 yield f"{name}.{member}"
                 if inspect.isfunction(value):
                     yield from parameters(f"{name}.{member}", value)
+
+
+def is_shown(name, member):
+    return member in SHOWN_MEMBERS[name] if name in SHOWN_MEMBERS else member not in HIDDEN_MEMBERS.get(name, ())
 
 
 def parameters(name, function):
@@ -134,7 +152,7 @@ def commands(name="leaseforge", command=None):
     command = command or importlib.import_module("leaseforge_cli.main").leaseforge
     yield name
     for option in command.params:
-        if isinstance(option, click.Option):
+        if isinstance(option, click.Option) and not option.hidden:
             yield from (f"{name} {flag}" for flag in (*option.opts, *option.secondary_opts))
             yield from (f"{name} {option.opts[0]} {choice}" for choice in getattr(option.type, "choices", ()))
     if isinstance(command, click.Group):
@@ -158,10 +176,7 @@ def settings():
 
 
 def create_app():
-    settings = importlib.import_module("leaseforge_api.settings").ServerSettings
-    console = find("leaseforge_console.app")
-    create = console.create_server_app if console else importlib.import_module("leaseforge_api.app").create_app
-    return create(settings.read({"LEASEFORGE_AUTH_SECRET": "a secret of more than thirty-two bytes"}))
+    return create_server_app(ServerSettings.read({"LEASEFORGE_AUTH_SECRET": "a secret of more than thirty-two bytes"}))
 
 
 def routes(app):
@@ -174,9 +189,7 @@ def routes(app):
 
 
 def http_fields(app):
-    document = find("leaseforge_api.openapi.document", "leaseforge_api.openapi_document").document(
-        app.openapi_schema.to_schema()
-    )
+    document = openapi_document(app.openapi_schema.to_schema())
     schemas = document["components"]["schemas"]
 
     def fields(prefix, schema, seen=()):
@@ -207,14 +220,13 @@ def http_fields(app):
 
 
 def grpc_fields():
-    if module := find("leaseforge_api.grpc.queue_pb2"):
-        file = module.DESCRIPTOR
-        for service in file.services_by_name.values():
-            yield from (f"{m.full_name}({m.input_type.name}) {m.output_type.name}" for m in service.methods)
-        for message in file.message_types_by_name.values():
-            yield from (f"{field.full_name} = {field.number}, type {field.type}" for field in message.fields)
-        for kind in file.enum_types_by_name.values():
-            yield from (f"{kind.full_name}.{value.name} = {value.number}" for value in kind.values)
+    file = queue_pb2.DESCRIPTOR
+    for service in file.services_by_name.values():
+        yield from (f"{m.full_name}({m.input_type.name}) {m.output_type.name}" for m in service.methods)
+    for message in file.message_types_by_name.values():
+        yield from (f"{field.full_name} = {field.number}, type {field.type}" for field in message.fields)
+    for kind in file.enum_types_by_name.values():
+        yield from (f"{kind.full_name}.{value.name} = {value.number}" for value in kind.values)
 
 
 def metrics():
@@ -225,16 +237,13 @@ def metrics():
 
 
 def log_events():
-    module = find("leaseforge.events", "leaseforge.observability.log_events")
-    return (value for name, value in vars(module).items() if name.isupper() and isinstance(value, str))
+    return (value for name, value in vars(events).items() if name.isupper() and isinstance(value, str))
 
 
 def read_surface():
     app = create_app()
-    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-        names = list(python_names())
     parts = {
-        "python": names,
+        "python": python_names(),
         "commands": commands(),
         "settings": settings(),
         "routes": routes(app),

@@ -182,6 +182,12 @@ def test_a_repeated_request_returns_the_first_job(upgraded):
     admin = upgraded.server.login()
     for request in upgraded.facts["requests"]:
         headers = admin | {"Idempotency-Key": request["key"]}
+        if "backoff" in request["body"]:
+            # Only 0.1.0 has this field, so the request cannot be repeated. Its key still prevents a second job.
+            body = {name: value for name, value in request["body"].items() if name != "backoff"}
+            refused = upgraded.http.post(request["path"], json=body, headers=headers)
+            assert (refused.status_code, request["ids"][0] in refused.text) == (422, True), refused.text
+            continue
         reply = upgraded.http.post(request["path"], json=request["body"], headers=headers).json()
         assert (reply.get("ids") or [reply.get("id")]) == request["ids"], (request["key"], reply)
 

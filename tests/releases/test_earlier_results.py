@@ -1,4 +1,4 @@
-"""Searches, commands and stored errors of f5f4e919 give the results that they gave then."""
+"""Saved views and stored errors of f5f4e919 keep their meaning. So do searches and commands."""
 
 from urllib.parse import parse_qs, urlencode
 

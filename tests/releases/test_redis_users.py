@@ -1,4 +1,4 @@
-"""Redis users that still have the rules of a release."""
+"""Redis users that still have the rules of the latest release."""
 
 import pytest
 
@@ -7,15 +7,12 @@ from leaseforge.model.errors import ScriptFault
 from leaseforge.model.steps import StepKind
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_cli.commands.acl import user_rules
-from tests.releases.dumps import RELEASES
-from tests.releases.files import find_files
+from tests.releases.dumps import FOLDER, LATEST
 from tests.support.core_flow import core_flow
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import start, start_children, suspend
 
-ACL_FILES = {
-    release.commit: file for release in RELEASES if (file := find_files(release.commit).get("redis-users.acl"))
-}
+USERS = [line.split()[1:] for line in (FOLDER / LATEST.commit / "redis-users.acl").read_text().splitlines()]
 
 
 @pytest.fixture
@@ -24,14 +21,18 @@ def queue(redis_url):
         yield queue
 
 
-@pytest.fixture(params=sorted(ACL_FILES))
-def url(request, queue, redis_url):
-    """Creates the users of a release. Returns the URL for a role."""
-    users = [line.split()[1:] for line in ACL_FILES[request.param].read_text().splitlines()]
-    for rules in users:
-        queue.raw.execute_command("ACL", "SETUSER", *rules, "nopass")
+@pytest.fixture
+def missing_rule():
+    return None
+
+
+@pytest.fixture
+def url(queue, redis_url, missing_rule):
+    """Creates the users. Returns the URL for a role."""
+    for rules in USERS:
+        queue.raw.execute_command("ACL", "SETUSER", *(rule for rule in rules if rule != missing_rule), "nopass")
     yield lambda role: redis_url.replace("//", f"//leaseforge-{role}:any@")
-    queue.raw.acl_deluser(*(rules[0] for rules in users))
+    queue.raw.acl_deluser(*(rules[0] for rules in USERS))
 
 
 def test_steps_need_no_new_key_or_command(queue, url):
@@ -52,15 +53,12 @@ def test_steps_need_no_new_key_or_command(queue, url):
 
 
 @pytest.mark.parametrize("role", ["server", "worker", "producer", "gateway"])
-def test_users_of_b508b056_have_every_rule_that_a_start_checks(role):
-    lines = ACL_FILES["b508b056"].read_text().splitlines()
-    [old_rules] = [line.split() for line in lines if line.startswith(f"user leaseforge-{role} ")]
+def test_users_have_every_rule_that_a_start_checks(role):
+    [old_rules] = [rules for rules in USERS if rules[0] == f"leaseforge-{role}"]
 
-    # Without this rule, the server only skips one check.
-    assert set(user_rules()[f"leaseforge-{role}"].split()) - {"+acl|dryrun"} <= set(old_rules)
+    assert set(user_rules()[f"leaseforge-{role}"].split()) <= set(old_rules)
 
 
-@pytest.mark.parametrize("url", ["0e9feda6"], indirect=True)
 def test_order_and_costs_need_no_new_key_or_command(url):
     with LiveQueue(url("worker")) as worker, Client(url("producer")) as producer, Client(url("reader")) as reader:
         producer.set_limits(worker.name, key_rate=1)
@@ -82,7 +80,7 @@ def test_reader_sees_a_queue_whose_outbox_has_jobs(queue, url):
         assert reader.queue(queue.name).name == queue.name
 
 
-@pytest.mark.parametrize("url", ["f5f4e919"], indirect=True)
+@pytest.mark.parametrize("missing_rule", ["~lf:{*}:rate:*"])
 def test_rule_that_a_script_misses_names_the_fix(url):
     with Client(url("producer")) as producer:
         producer.set_limits("mail", key_rate=1)
@@ -92,7 +90,7 @@ def test_rule_that_a_script_misses_names_the_fix(url):
             producer.resume("mail", key="acme")
 
 
-@pytest.mark.parametrize("url", ["f5f4e919"], indirect=True)
+@pytest.mark.parametrize("missing_rule", ["~lf:{*}:rate:*"])
 def test_key_that_a_producer_with_a_missing_rule_resumes_is_not_left_held(queue, url):
     with Client(url("producer")) as producer:
         producer.set_limits(queue.name, key_rate=1)

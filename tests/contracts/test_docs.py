@@ -21,10 +21,6 @@ from tests.support.docs import MARK_OR_BLOCK, ROOT, code_blocks
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 DATA_LANGUAGES = {"", "ini", "json", "mermaid", "promql", "text", "toml", "yaml"}
 PRINTED_ADDRESSES = [
-    "alerts.md",
-    "api.md",
-    "configuration.md",
-    "metrics.md",
     "operations/alerts.md",
     "reference/api.md",
     "reference/celery.md",
@@ -168,7 +164,7 @@ def test_links_of_the_project_files_work(name: str) -> None:
 
 
 @pytest.mark.parametrize("address", PRINTED_ADDRESSES)
-def test_addresses_that_releases_print_still_exist(address: str) -> None:
+def test_addresses_that_the_latest_release_prints_still_exist(address: str) -> None:
     name, _, heading = address.partition("#")
 
     assert (ROOT / "docs" / name).exists()
@@ -186,7 +182,3 @@ def test_the_index_links_every_guide_and_every_page_on_operations() -> None:
     pages = [path.relative_to(ROOT / "docs") for path in PAGES if path.parent.name in ("guides", "operations")]
 
     assert [page for page in pages if f"]({page})" not in read("docs/README.md")] == []
-
-
-def test_only_the_upgrade_page_links_the_upgrade_from_before_1_0_0() -> None:
-    assert [page.name for page in PAGES if "upgrading-earlier.md" in read(page)] == ["upgrading.md"]

@@ -45,7 +45,7 @@ both_platforms = pytest.mark.parametrize("kind", [Compose, Kubernetes])
 
 
 def block(text):
-    pages = ("operations/backup.md", "operations/kubernetes.md", "upgrading-earlier.md")
+    pages = ("operations/backup.md", "operations/kubernetes.md", "operations/restart-data-loss.md")
     [found] = [each.source for page in pages for each in code_blocks(ROOT / "docs" / page) if text in each.source]
     return found
 

@@ -1,6 +1,6 @@
 """Reads text as people type, paste and save it."""
 
-import codecs
+import json
 import unicodedata
 
 DASHES = str.maketrans(dict.fromkeys("\u2010\u2011\u2012\u2013\u2014\u2212", "-"))
@@ -18,13 +18,6 @@ QUOTES = {
 }
 """Opening quotes, and the quotes that close them."""
 NOT_TEXT = "is not UTF-8 or UTF-16 text: save it as UTF-8"
-# UTF-32 comes first, because its mark starts like that of UTF-16.
-_MARKS = (
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
 
 
 def trim(text: str) -> str:
@@ -57,13 +50,7 @@ def unicode_forms(text: str) -> tuple[str, ...]:
 
 def detect_encoding(start: bytes) -> str:
     """Returns the codec for a file that starts with these bytes."""
-    for mark, encoding in _MARKS:
-        if start.startswith(mark):
-            return encoding
-    # Without a mark, UTF-16 shows in the zero byte of an ASCII character.
-    if len(start) > 1 and start[:2].count(0) == 1:
-        return "utf-16-be" if start[0] == 0 else "utf-16-le"
-    return "utf-8"
+    return json.detect_encoding(start).removesuffix("-sig")
 
 
 def decode_text(content: bytes) -> str:

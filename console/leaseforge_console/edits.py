@@ -20,18 +20,20 @@ def identify(*values: object) -> str:
 
 
 def is_outdated(seen: str, current: str) -> bool:
-    """True if the values have changed since the form was shown. Forms of earlier releases have no `seen`, and pass."""
-    return seen not in ("", current)
+    """True if the values have changed since the form was shown. A form without `seen` is outdated."""
+    return seen != current
 
 
 def merge_edits(typed: Texts, stored: Texts, seen: str) -> tuple[dict[str, str], list[str]]:
     """Returns the values to save, and the fields that both the user and someone else have changed.
 
-    A field that the user has left alone keeps its stored value. Without a valid `seen`, all typed values apply.
+    A field that the user has left alone keeps its stored value. Without a valid `seen`, every change conflicts.
     """
     values, conflicts = dict(typed), []
     hashes = seen.split(".")
-    for name, before in zip(stored, hashes, strict=True) if len(hashes) == len(stored) else ():
+    if len(hashes) != len(stored):
+        hashes = [""] * len(stored)
+    for name, before in zip(stored, hashes, strict=True):
         if _hash(typed[name]) == before:
             values[name] = stored[name]
         elif _hash(stored[name]) not in (before, _hash(typed[name])):

@@ -44,6 +44,19 @@ class Visitor:
         headers = self._headers(htmx=htmx) | {"sec-fetch-site": origin}
         return await self.client.post(path, data=data, headers=headers)
 
+    async def seen(self, page: str) -> str:
+        """Returns the field `seen` of a page's first form that has one. Stays on the current page."""
+        answer = await self.client.get(page)
+        found = re.search(r'name="seen"\s+value="([^"]*)"', answer.text)
+        assert found is not None, words(answer.text)
+        return found[1]
+
+    async def confirm(
+        self, path: str, form: Mapping[str, str] | None = None, *, htmx: bool = False, **fields: str
+    ) -> httpx.Response:
+        """Like `post`, with the field `seen` that the dialog at this address has now."""
+        return await self.post(path, dict(form or {}) | fields, htmx=htmx, seen=await self.seen(path))
+
     async def text(self, path: str) -> str:
         """Opens a page, expects status 200, and returns its visible text."""
         answer = await self.get(path)

@@ -32,7 +32,7 @@ async def test_with_htmx_the_page_on_screen_is_refreshed_and_another_one_opened(
     job_id = await kill_job(store, "mail")
     await operator.get("/console/queues")
 
-    stay = await operator.post("/console/queues/mail/pause", htmx=True)
+    stay = await operator.confirm("/console/queues/mail/pause", htmx=True)
     await operator.get(f"/console/jobs/{job_id}")
     leave = await operator.post(f"/console/jobs/{job_id}/delete", htmx=True)
 

@@ -32,7 +32,7 @@ async def test_edited_schedule_unless_the_mask_is_its_stored_text(operator, stor
     await operator.get("/console/schedules/sync/edit")
 
     typed = stored.decode().replace("sk-1", "[masked]")
-    answer = await operator.post("/console/schedules/sync/edit", SCHEDULE, payload=typed)
+    answer = await operator.confirm("/console/schedules/sync/edit", SCHEDULE, payload=typed)
 
     assert (answer.status_code, (await store.run(get_schedule("sync"))).job.payload) == (status, stored)
 

@@ -107,12 +107,12 @@ def hostile(text: str) -> Texts:
 async def act(visitor: Visitor, text: str) -> None:
     """Submits the text as a reason, a name and a search. It may be refused, but causes no server error."""
     sent = [
-        await visitor.post("/console/queues/ready/pause", reason=text),
+        await visitor.confirm("/console/queues/ready/pause", reason=text),
         await visitor.post("/console/views", name=text[:60], q="type:send_email"),
         await visitor.post("/console/operations", action="cancel", q="queue:swept", all="1"),
     ]
     operation = sent[-1].headers["location"].removesuffix("/run")
-    sent.append(await visitor.post(f"{operation}/run", reason=text))
+    sent.append(await visitor.post(f"{operation}/run", reason=text, seen="0"))
     assert {answer.status_code for answer in sent} <= {303, 422}, [answer.status_code for answer in sent]
     assert [answer.status_code for answer in sent[2:]] == [303, 303]
     searches = [

@@ -109,6 +109,33 @@ async def test_resume_asks_again_about_a_pause_that_it_did_not_show(operator, ad
     assert await read_pause() is None
 
 
+async def test_a_form_without_seen_is_asked_about_again(operator, subject):
+    path, read_pause = subject
+    for verb, is_paused in (("pause", True), ("resume", False)):
+        form, before = await open_form(operator, path(verb)), await read_pause()
+        del form.fields["seen"]
+
+        again = await form.send(operator)
+
+        assert await read_pause() == before
+        await Form.of(again, form.action.partition("?")[0]).send(operator)
+        assert bool(await read_pause()) == is_paused
+
+
+@pytest.mark.parametrize("verb", ["edit", "skip", "delete"])
+async def test_a_form_without_seen_leaves_a_schedule_alone(operator, store, verb):
+    await add_digest(store)
+    before = await store.run(get_schedule("digest"))
+    await operator.get(DIGEST)
+    typed = {"type": "echo", "cron": "0 4 2 1 *", "timezone": "UTC", "overlap": "skip", "missed": "run_once"}
+
+    answer = await Form(f"{DIGEST}/{verb}", typed).send(operator)
+
+    after = await store.run(get_schedule("digest"))
+    assert "in the meantime" in answer.text
+    assert (after.when, after.next_run_at) == (before.when, before.next_run_at)
+
+
 async def test_a_typed_key_that_is_already_paused_gets_a_second_question(operator, admin, store):
     await store.run(enqueue_job(new_job("echo", queue="mail", key="acme")))
     await admin.submit("/console/queues/mail/pause?key=acme", reason=WARNING)

@@ -192,7 +192,7 @@ async def test_an_action_at_one_server_is_on_the_very_next_page_of_another_that_
         onlookers = [asyncio.create_task(look_on()) for _ in range(4)]
         for action, word in 4 * [("pause", "resume"), ("resume", "pause")]:
             await acting.get("/console/queues?q=mail")
-            assert (await acting.post(f"/console/queues/mail/{action}")).status_code == 303
+            assert (await acting.confirm(f"/console/queues/mail/{action}")).status_code == 303
 
             page = (await there.get("/console/queues?q=mail")).text.replace("/pause?key=", "")
 

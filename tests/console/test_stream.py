@@ -140,7 +140,7 @@ async def test_only_the_parts_that_changed_are_sent_again(operator: Visitor, sto
     stream.text = ""
 
     await operator.get("/console/queues")
-    await operator.post("/console/queues/mail/pause")
+    await operator.confirm("/console/queues/mail/pause")
 
     text = await stream.wait_for("Paused.*event: beat")
     assert '#queues"' in text

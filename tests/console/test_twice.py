@@ -85,7 +85,6 @@ SETUP_FORMS: Sequence[tuple[str, str, dict[str, str]]] = (
 UNLINKED = (
     "/console/operations/new?action=retry&q=queue:dead state:dead",
     "/console/views/new?q=type:echo",
-    "/console/queues/ready/settings/review?max_running=7",
     "/console/selected-queues?action=pause&queue=ready",
     "/console/selected-queues?action=resume&queue=held",
     "/console/selected-workers?action=quiet&all=1",
@@ -236,7 +235,8 @@ async def installation(store: Store, app: Litestar, redis_url: str) -> Installat
             form = at.forms[template]
             assert (await visitor.post(form.action, form.fields | fields)).status_code < 400, form
         assert (await visitor.post(f"/console/jobs/{deleted.id}/delete")).status_code == 303
-        for page in UNLINKED:
+        settings = "/console/queues/ready/settings"
+        for page in (f"{settings}/review?max_running=7&seen={await visitor.seen(settings)}", *UNLINKED):
             answer = await visitor.get(page)
             assert answer.status_code == 200, (page, words(answer.text))
             made.take_forms(page, answer.text)

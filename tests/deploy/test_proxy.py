@@ -185,7 +185,7 @@ async def test_forms_need_their_token_and_come_from_our_own_pages(site: Site) ->
     assert (await visitor.post(path, csrf=False)).status_code == 403
     assert (await visitor.post(path, origin="cross-site")).status_code == 403
     # A browser without Sec-Fetch-Site is known by its Origin: the public one, whatever the proxy calls itself inside.
-    form = {"_csrf": visitor.token}
+    form = {"_csrf": visitor.token, "seen": await visitor.seen(path)}
     foreign = await site.browser.post(path, data=form, headers={"Origin": "https://evil.example"})
     assert foreign.status_code == 403
     own = await site.browser.post(path, data=form, headers={"Origin": site.origin})

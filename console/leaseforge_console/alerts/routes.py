@@ -122,7 +122,7 @@ def _seen(rule: AlertRule) -> str:
 
 
 def _replaces_unseen_change(seen: str, stored: AlertRule, filter: AlertFilter, url: str) -> bool:
-    """An empty `url` keeps the stored one. The `seen` of earlier releases has only the part of the filter."""
+    """An empty `url` keeps the stored one."""
     seen_filter, _, seen_url = seen.partition(".")
     stored_filter, _, stored_url = _seen(stored).partition(".")
     replaces_filter = filter != stored.filter and edits.is_outdated(seen_filter, stored_filter)

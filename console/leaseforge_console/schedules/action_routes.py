@@ -135,11 +135,10 @@ async def confirm_delete(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str
 @post("/schedules/{schedule:str}/delete", **performs(catalog.SCHEDULE_DELETE))
 async def delete_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Deletes a schedule. Its jobs stay. Asks again if someone has edited it since the dialog."""
-    if seen := await ctx.read_seen():  # an unreadable schedule can be deleted too
-        view = await _read(ctx, schedule, queue)
-        if edits.is_outdated(seen, view.definition_id):
-            question = "Someone changed this schedule in the meantime. Cancel to see it, or confirm again to delete it."
-            return await _ask_again(ctx, "schedules/confirm_delete.html", view, view.definition_id, question)
+    view = await _read(ctx, schedule, queue)
+    if edits.is_outdated(await ctx.read_seen(), view.definition_id):
+        question = "Someone changed this schedule in the meantime. Cancel to see it, or confirm again to delete it."
+        return await _ask_again(ctx, "schedules/confirm_delete.html", view, view.definition_id, question)
     await actions.delete_schedule(ctx.action, schedule, queue)
     return ctx.redirect(_LIST, f"Deleted {schedule}.")
 

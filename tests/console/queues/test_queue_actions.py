@@ -33,7 +33,7 @@ async def test_pausing_leads_back_and_the_next_page_reports_it_once(operator: Vi
     await enqueue(store)
     await operator.get("/console/queues")
 
-    answer = await operator.post("/console/queues/mail/pause")
+    answer = await operator.confirm("/console/queues/mail/pause")
 
     assert (answer.status_code, answer.headers["location"]) == (303, "/console/queues")
     assert await is_paused(store)
@@ -45,10 +45,11 @@ async def test_pausing_twice_is_fine_and_resuming_undoes_it(operator: Visitor, s
     await enqueue(store)
     await operator.get("/console/queues/mail")
 
-    await operator.post("/console/queues/mail/pause")
-    await operator.post("/console/queues/mail/pause")
+    seen = await operator.seen("/console/queues/mail/pause")
+    await operator.post("/console/queues/mail/pause", seen=seen)
+    await operator.post("/console/queues/mail/pause", seen=seen)
     assert "mail was already paused." in words((await operator.get("/console/queues/mail")).text)
-    await operator.post("/console/queues/mail/resume")
+    await operator.confirm("/console/queues/mail/resume")
 
     assert not await is_paused(store)
 
@@ -121,12 +122,12 @@ async def test_a_pause_is_asked_about_and_its_reason_kept(operator: Visitor, sto
     assert "1 job is waiting" in asked
     assert "Reason" in asked
 
-    answer = await operator.post("/console/queues/mail/pause", reason="the provider is down")
+    answer = await operator.confirm("/console/queues/mail/pause", reason="the provider is down")
 
     assert answer.headers["location"] == "/console/queues/mail"
     assert "The queue is already paused." in words((await operator.get("/console/queues/mail/pause")).text)
     assert "1 waiting job can start again" in words((await operator.get("/console/queues/mail/resume")).text)
-    await operator.post("/console/queues/mail/resume", reason="it is back")
+    await operator.confirm("/console/queues/mail/resume", reason="it is back")
     assert "The queue is not paused." in words((await operator.get("/console/queues/mail/resume")).text)
     found = await search(store, Filter(target="mail"), before=None, limit=9)
     assert [row.entry.reason for row in found.rows if row.entry] == ["it is back", "the provider is down"]
@@ -145,10 +146,10 @@ async def test_pause_takes_an_end_in_the_future(operator: Visitor, store: Store)
     await operator.get(path)
 
     for invalid in ("soon", "2020-01-01T06:00", "0001-01-01T00:00", "9999-12-31T23:59"):
-        refused = await operator.post(path, until=invalid, reason="deploy")
+        refused = await operator.confirm(path, until=invalid, reason="deploy")
         assert (refused.status_code, await is_paused(store)) == (422, False)
         assert 'value="deploy"' in refused.text
-    await operator.post(path, until=f"{until:%Y-%m-%dT%H:%M}")
+    await operator.confirm(path, until=f"{until:%Y-%m-%dT%H:%M}")
 
     info = await store.run(get_queue("mail"))
     assert info.paused_until == until

@@ -105,7 +105,7 @@ async def test_a_limited_user_selects_only_their_queues(stranger, viewer, store)
 async def test_a_reason_is_never_cut(operator, store, length, status):
     await operator.get("/console/queues")
 
-    answer = await operator.post("/console/queues/mail/pause", reason="é" * length)
+    answer = await operator.confirm("/console/queues/mail/pause", reason="é" * length)
 
     assert answer.status_code == status
     assert await pauses(store) == ({"mail": ("é" * 500, None)} if length == 500 else {})

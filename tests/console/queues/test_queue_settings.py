@@ -25,6 +25,10 @@ from tests.console.browsing import Visitor, hidden_fields, words
 SETTINGS = "/console/queues/mail/settings"
 
 
+async def open_review(visitor, query):
+    return await visitor.get(f"{SETTINGS}/review?{query}&seen={await visitor.seen(SETTINGS)}")
+
+
 def typed(**fields: str) -> FormData:
     return FormData(list(fields.items()))
 
@@ -112,7 +116,7 @@ async def test_old_and_new_are_shown_and_only_the_change_is_made(
     assert 'name="max_running" value="10"' in " ".join(form.split())
     query = urlencode({"max_running": "2", "rate": "", "burst": "5", "keep_ms": "2 d"})
 
-    review = (await operator.get(f"{SETTINGS}/review?{query}")).text
+    review = (await open_review(operator, query)).text
 
     assert "At a time from 10 to 2" in words(review)
     assert "Keep completed jobs for from 1 d to 2 d" in words(review)
@@ -136,7 +140,7 @@ async def test_old_and_new_are_shown_and_only_the_change_is_made(
 
 async def test_a_change_made_meanwhile_is_shown_and_not_overwritten(operator: Visitor, store: Store) -> None:
     await make_queue(store, max_running=10)
-    fields = hidden_fields((await operator.get(f"{SETTINGS}/review?max_running=2")).text, SETTINGS)
+    fields = hidden_fields((await open_review(operator, "max_running=2")).text, SETTINGS)
     await store.run(configure_queue("mail", {"max_running": 50}))
 
     answer = await operator.post(SETTINGS, fields)
@@ -152,8 +156,8 @@ async def test_a_change_made_meanwhile_is_shown_and_not_overwritten(operator: Vi
 async def test_wrong_values_come_back_as_they_were_typed(operator: Visitor, store: Store) -> None:
     await make_queue(store)
 
-    wrong = await operator.get(f"{SETTINGS}/review?max_running=many&rate=3")
-    same = await operator.get(f"{SETTINGS}/review?max_running=")
+    wrong = await open_review(operator, "max_running=many&rate=3")
+    same = await open_review(operator, "max_running=")
 
     assert wrong.status_code == 422
     assert "Must be 1 to 1,000,000." in words(wrong.text)
@@ -174,7 +178,7 @@ async def test_wrong_values_come_back_as_they_were_typed(operator: Visitor, stor
 )
 async def test_broken_fields_change_nothing(operator: Visitor, store: Store, fields: dict[str, str]) -> None:
     await make_queue(store)
-    await operator.get(f"{SETTINGS}/review?max_running=2")
+    await open_review(operator, "max_running=2")
 
     answer = await operator.post(SETTINGS, fields)
 
@@ -189,10 +193,10 @@ async def test_deleting_many_jobs_needs_the_queue_name(
     for _ in range(3):
         await settle(store, await claim_job(store, "mail"), Outcome.COMPLETE)
     await make_queue(store)
-    review = (await operator.get(f"{SETTINGS}/review?keep=1")).text
+    review = (await open_review(operator, "keep=1")).text
 
     assert "Up to 2 finished jobs will be deleted." in words(review)
-    assert 'name="typed"' not in (await operator.get(f"{SETTINGS}/review?keep=2")).text
+    assert 'name="typed"' not in (await open_review(operator, "keep=2")).text
     assert (await operator.post(SETTINGS, hidden_fields(review, SETTINGS))).status_code == 422
     await operator.post(SETTINGS, hidden_fields(review, SETTINGS), typed="mail")
     assert (await limits_of(store)).keep == 1

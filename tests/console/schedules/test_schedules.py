@@ -72,7 +72,7 @@ async def test_editing_keeps_secrets_and_options_without_showing_them(operator: 
     before = await store.run(save_schedule(NAME, JOB, Schedule(every=60)))
     pages = (await operator.get(PAGE)).text + (await operator.get(f"{PAGE}/edit")).text
 
-    await operator.post(f"{PAGE}/edit", FORM)
+    await operator.confirm(f"{PAGE}/edit", FORM)
 
     after = await store.run(get_schedule(NAME))
     assert (after.job, after.when.cron) == (before.job, "0 3 * * *")
@@ -97,13 +97,13 @@ async def test_schedule_from_code_can_be_paused_but_not_edited(operator: Visitor
     assert "/edit" not in (await operator.get(PAGE)).text
     assert (await operator.post(f"{PAGE}/edit", FORM)).status_code == 409
     for until in ("soon", "2001-01-01T00:00"):
-        assert (await operator.post(f"{PAGE}/pause", until=until)).status_code == 422
-    await operator.post(f"{PAGE}/pause", until="2100-01-01T06:00", reason="Audit")
+        assert (await operator.confirm(f"{PAGE}/pause", until=until)).status_code == 422
+    await operator.confirm(f"{PAGE}/pause", until="2100-01-01T06:00", reason="Audit")
     for path in (PAGE, "/console/schedules", "/console/resume-schedules", f"{PAGE}/resume"):
         text = await operator.text(path)
         assert "Paused by operator " in text
         assert "until 1 Jan 2100, 06:00. Reason: Audit" in text
-    await operator.post(f"{PAGE}/resume")
+    await operator.confirm(f"{PAGE}/resume")
     assert not (await store.run(get_schedule(NAME))).is_paused
 
 
@@ -118,7 +118,7 @@ async def test_pause_all_needs_an_end_and_keeps_longer_pauses(operator: Visitor,
     for name in (NAME, "other"):
         await store.run(save_schedule(name, JOB, Schedule(every=60)))
     assert (await operator.submit("/console/pause-schedules")).status_code == 422
-    await operator.post(f"{PAGE}/pause")
+    await operator.confirm(f"{PAGE}/pause")
 
     await operator.submit("/console/pause-schedules", until="2100-01-01T06:00")
 

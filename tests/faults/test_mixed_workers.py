@@ -178,7 +178,7 @@ def no_losses(proxy):
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("kills", "release"),
-    [(3, None), *(pytest.param(12, release, marks=pytest.mark.soak) for release in (None, "2fe9c6e6"))],
+    [(3, None), *(pytest.param(12, release, marks=pytest.mark.soak) for release in (None, "d92c90dd"))],
 )
 async def test_jobs_run_in_order(store, redis_url, proxy_and_url, start, ledger, chance, kills, release):
     jobs, losses, (proxy, _) = [], random.Random(chance.random()), proxy_and_url
@@ -227,7 +227,7 @@ async def test_lost_wake_token_returns_with_the_next_sweep(store, redis_url, cre
 
 @pytest.mark.soak
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("release", ["706c273d", "2fe9c6e6"])
+@pytest.mark.parametrize("release", ["d92c90dd"])
 async def test_twelve_workers_at_a_distance_keep_limits_and_order(
     store, redis_url, proxy_and_url, start, ledger, chance
 ):

@@ -77,7 +77,7 @@ async def test_outcomes_stay_whole_at_99_and_101_percent(faulty_server, processe
             page = await site.console.text(f"/console/jobs/{ids[-1]['django_fails']}")
         assert any(queue.job(jobs["celery_fails"]).has_dropped_details for jobs in ids[:EACH])
         after = read_outcomes(url, ids)
-        with checkout("2fe9c6e6") as (_, env):
+        with checkout("d92c90dd") as (_, env):
             in_earlier_release = read_outcomes(url, ids, env)
         gate.touch()
 

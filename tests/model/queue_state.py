@@ -128,7 +128,6 @@ class QueueState:
             "swept_at": self.swept_at,
             "full_sweep_at": self.full_sweep_at,
             "new_sweep_at": self.full_sweep_at,
-            "old_sweep_at": None if self.full_sweep_at is None else 0,
             "recover_from": self.recover_from,
             "rolled": self.rolled,
             "tokens": None if self.tokens is None else float(self.tokens),

@@ -29,9 +29,9 @@ def run_bulk_operation(client: ApiClient, request: Mapping[str, Any], *, yes: bo
     if operation["state"] != "ready":
         return operation
     total = operation["counts"]["total"]
-    if running := operation.get("running_left_out"):  # servers before 1.2.0 lack the field
+    if running := operation["running_left_out"]:
         click.echo(f"{describe_running(running)}. {RUNNING_ADVICE}", err=True)
-    for warning in operation.get("warnings", ()):  # servers before 1.3.0 lack the field
+    for warning in operation["warnings"]:
         click.echo(printable(f"warning: {warning}"), err=True)
     try:
         confirm(f"{request['action'].capitalize()} {count_of(total, 'job')}?", yes=yes or not total)
@@ -46,7 +46,7 @@ def print_result(operation: Any, *, done: str) -> None:
     """Prints the counts, with `done` as the verb. Raises CommandFailed if matching jobs remain."""
     counts, state = operation["counts"], operation["state"]
     click.echo(f"{done} {counts['done']:,} of {count_of(counts['total'], 'job')}")
-    skipped, by_reason = counts["skipped"], operation.get("changed_by_reason", {})
+    skipped, by_reason = counts["skipped"], operation["changed_by_reason"]
     for reason, count in describe_skips(skipped["changed"], by_reason, skipped["gone"]).items():
         click.echo(printable(f"skipped {count_of(count, 'job')}: {reason}"))
     problems = [

@@ -7,9 +7,8 @@ from dataclasses import asdict
 import click
 
 from leaseforge.client.url import find_redis_url
-from leaseforge.core.queries.queues import list_queues
 from leaseforge.features.workers.queries import list_all_workers
-from leaseforge.features.workers.versions import current_version, describe_ignored, describe_older, is_older
+from leaseforge.features.workers.versions import current_version, describe_older, is_older
 from leaseforge.model.errors import StoreError, StoreUnavailable
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.checks.inspection import inspect_store
@@ -75,10 +74,8 @@ async def _inspect(url: str, role: str | None) -> dict[str, list[Finding]]:
 async def _check_workers(store: Store) -> list[Finding]:
     try:
         older = [worker for worker in await store.run(list_all_workers()) if is_older(worker)]
-        queues = await store.run(list_queues()) if older else []
     except StoreError:  # this check must not change the exit code
         return []
     if not older:
         return []
-    details = [". ".join(describe_older(older)), *(describe_ignored(queue, older) for queue in queues)]
-    return [Finding("workers", "warning", each, f"upgrade them to {current_version()}") for each in details if each]
+    return [Finding("workers", "warning", ". ".join(describe_older(older)), f"upgrade them to {current_version()}")]

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from datetime import datetime, timedelta
 
 from leaseforge.core.queries.queues import PausedKey, QueueInfo
-from leaseforge.features.workers.versions import current_version, describe_ignored, describe_older, is_older
+from leaseforge.features.workers.versions import current_version, describe_older, is_older
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.incidents.model import Action, Incident
 from leaseforge_control.live.snapshot import Snapshot
@@ -51,12 +51,8 @@ def find_older_since(snapshot: Snapshot, known: datetime | None) -> datetime | N
 
 
 def check_older_workers(snapshot: Snapshot, since: datetime | None) -> Iterator[Incident]:
-    """All older workers share one incident. A queue whose options they ignore gets another one at once."""
+    """All older workers share one incident."""
     older = [worker for worker in snapshot.workers if is_older(worker)] if since else []
-    for queue in snapshot.queues:
-        if title := describe_ignored(queue, older):
-            cause = f"Upgrade them to {current_version()}, or stop them."
-            yield Incident("options_ignored", title, cause, _SEE_OLDER, queue=queue.name, subject="workers")
     if since and older and snapshot.now - since >= OLDER_WORKERS_FOR:
         title, effect = describe_older(older)
         yield Incident(OLDER_WORKERS, title, f"{effect}. Upgrade to {current_version()}.", _SEE_OLDER, since=since)

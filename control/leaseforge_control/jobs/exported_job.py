@@ -75,7 +75,7 @@ def export_options(job: Job) -> dict[str, Any]:
         "key_limit": job.key_limit,
         "ordered": job.ordered,
         "order": job.order,
-        "cost": job.cost if job.cost > 1 else None,  # an import omits null, so older servers accept the job
+        "cost": job.cost if job.cost > 1 else None,
         "expires_at": job.expires_at,
     }
 

@@ -11,16 +11,13 @@ import asyncpg
 import pytest
 
 from leaseforge import Client
-from leaseforge.features.bulk.actions import get_operation
 from tests.api.bulk import working_tasks as tasks
 from tests.api.bulk.working_site import QUEUES, Site
 from tests.engine.features.journal.conftest import execute
 from tests.releases.add import checkout
 from tests.support import eventually_sync
 from tests.support.audit import audit_all
-from tests.support.bulk_rounds import Runner
 from tests.support.leaseforge_processes import LEASEFORGE, start_api_server, start_worker
-from tests.support.live_queue import LiveQueue
 from tests.support.processes import ProcessGroup
 from tests.support.raw_client import raw_client
 from tests.support.secure_redis import secure_url
@@ -139,7 +136,7 @@ class RandomRun:
         return [action for action in actions if action != "move" or query not in self.moved]
 
     def replace_servers(self):
-        """Today's code leads again, because a count of 1.1.0 does not sort."""
+        """Today's code leads again."""
         self.site.http.close()
         self.servers[1].process.signal(signal.SIGKILL)
         self.servers[1].process.wait()
@@ -202,35 +199,18 @@ def test_lines_keep_their_order_and_only_matching_jobs_change(run, actions):
 
 
 @pytest.fixture
-def earlier(tmp_path_factory, request):
-    """Starts processes, with the environment of 1.1.0 or another release. Forked processes would have today's code."""
-    release = getattr(request, "param", "519ac307")
-    with checkout(release) as (_, env), ProcessGroup(tmp_path_factory.mktemp("earlier")) as start:
+def earlier(tmp_path_factory):
+    """Starts processes, with the environment of 1.6.0. Forked processes would have today's code."""
+    with checkout("d92c90dd") as (_, env), ProcessGroup(tmp_path_factory.mktemp("earlier")) as start:
         yield start, {"PYTHONPATH": env["PYTHONPATH"]}
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(900)
-def test_the_same_beside_a_server_and_a_worker_of_1_1_0(run, earlier):
+def test_the_same_beside_a_server_and_a_worker_of_1_6_0(run, earlier):
     start, env = earlier
 
     run(60, {}, env, start=start)
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("earlier", ["519ac307", "2fe9c6e6"], indirect=True)
-def test_earlier_server_that_takes_over_a_sorting_count_changes_nothing(earlier, redis_url):
-    start, env = earlier
-    with LiveQueue(redis_url) as queue:
-        queue.add_many(150, key="acme", ordered=True)
-        runner = Runner(queue)
-        operation = runner.create("delete")
-        runner.step(operation)
-
-        start_api_server(start, redis_url, env=env)
-
-        eventually_sync(lambda: queue.run(get_operation(operation.id)).state == "failed", within_s=60)
-        assert len(queue.ready()) == 150
 
 
 @pytest.mark.soak

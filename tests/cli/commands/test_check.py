@@ -11,11 +11,9 @@ from click.testing import CliRunner, Result
 from msgspec.structs import replace
 
 from leaseforge.client.url import DEV_REDIS_FOLDER
-from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.features.embedded.server import EmbeddedServer
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.errors import StoreUnsuitable
-from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge.store.checks.inspection import check_at_start
 from leaseforge_cli.commands.acl import ROLES, user_rules
@@ -154,11 +152,4 @@ def test_older_workers_are_a_warning_that_keeps_the_exit_code(redis_url, sync_st
     result = run(redis_url)
 
     assert result.return_value == 0
-    assert "1 worker runs an older Leaseforge. Version 1.0.0rc1 ignores steps, expiry, paused keys" in result.stdout
-
-
-def test_queue_whose_options_an_older_worker_ignores_is_named(redis_url, sync_store):
-    sync_store.run(register_worker(replace(worker_report("old"), version="1.0.0", has_all_queues=True)))
-    sync_store.run(enqueue_job(new_job("work", queue="events", key="acme", ordered=True)))
-
-    assert "Workers of version 1.0.0 ignore the ordered keys in events" in run(redis_url).stdout
+    assert "1 worker runs an older Leaseforge. Version 1.0.0rc1 lacks later fixes" in result.stdout

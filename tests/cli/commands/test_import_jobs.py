@@ -5,7 +5,6 @@ from datetime import UTC, datetime
 from typing import get_args
 from uuid import uuid4
 
-import msgspec
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
@@ -19,7 +18,7 @@ from leaseforge.model.query import parse_query
 from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
-from leaseforge_cli.commands.import_file import read_job, read_objects
+from leaseforge_cli.commands.import_file import read_objects
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_console.jobs.export_file import Format, write_file
 from leaseforge_control.jobs.exported_job import imported_id
@@ -114,14 +113,6 @@ async def test_an_ordered_job_without_a_number_arrives_last(run, api, api_store)
 
     with LiveQueue(api.redis_url, "cli.last") as queue:
         assert [job.cost for job in map(queue.job, queue.ready()[2:])] == [second["cost"], first["cost"]]
-
-
-async def test_a_plain_job_is_sent_without_fields_that_older_servers_refuse(api, api_store):
-    api_store.run(enqueue_jobs([new_job("a", queue="cli.plain")]))
-
-    job = read_job((await export(api.redis_url, "cli.plain")).decode(), pytest.fail)
-
-    assert json.loads(msgspec.json.encode(job)).keys().isdisjoint({"ordered", "order", "cost"})
 
 
 def test_the_new_id_is_the_same_in_every_release():

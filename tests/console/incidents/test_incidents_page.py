@@ -37,6 +37,15 @@ async def test_muted_incident_leaves_overview_and_bell_but_stays_listed(operator
     assert "1 muted" in regions["incidents"]
 
 
+async def test_stored_incident_of_a_kind_that_no_longer_opens_is_listed(viewer: Visitor, store: Store) -> None:
+    title = "Workers of version 1.0.0 ignore the costs in mail"
+    stored = Incident("options_ignored", title, "Upgrade them.", SEE_WORKERS, queue="mail", subject="workers")
+    await store.run(sync_incidents([stored], datetime.now(UTC)))
+
+    assert title in await viewer.text("/console/incidents")
+    assert stored.job_type == ""
+
+
 async def test_unknown_assignee_keeps_the_dialog_open(operator: Visitor, store: Store) -> None:
     answer = await operator.submit(f"{await open_incident(store)}/assign", assignee="who")
 

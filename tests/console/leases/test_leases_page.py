@@ -23,7 +23,7 @@ LEASES = "/console/leases"
 
 
 async def report(store, **fields):
-    await store.run(register_worker(replace(worker_report(RUN_ID), can_inspect=True, **fields)))
+    await store.run(register_worker(replace(worker_report(RUN_ID), **fields)))
 
 
 async def test_stuck_job_is_first_and_only_operators_get_actions(operator, viewer, store, redis_url):

@@ -30,7 +30,7 @@ async def report(store, worker_id, **fields):
 async def test_a_host_is_quieted_with_one_reason_and_one_end(admin, store):
     until = (datetime.now(UTC) + timedelta(hours=1)).replace(second=0, microsecond=0)
     await report(store, "x1")
-    await report(store, "x2", attempts=None)
+    await report(store, "x2")
     await report(store, "x3", state=WorkerState.QUIET)
     await report(store, "y1")
     dialog = await admin.text(f"{DIALOG}?action=quiet&all=1&q=x:")
@@ -39,7 +39,6 @@ async def test_a_host_is_quieted_with_one_reason_and_one_end(admin, store):
     await admin.post(f"{DIALOG}/quiet", fields)
 
     assert "Quiet 2 workers? x:1, x:2." in dialog
-    assert "1 worker runs an older Leaseforge and ignores the end." in dialog
     replies = [await report(store, worker_id) for worker_id in ("x1", "x2", "x3", "y1")]
     quiet = ("quiet", until.timestamp() * 1000)
     assert [(reply.command, reply.until_ms) for reply in replies] == [quiet, quiet, ("", 0), ("", 0)]

@@ -282,7 +282,7 @@ async def test_workers_of_an_older_leaseforge_are_marked(viewer, store):
 
     text = await viewer.text("/console/workers?only=older")
 
-    assert "1 worker runs an older Leaseforge. Version 1.0.0rc1 ignores steps, expiry, paused keys" in text
+    assert "1 worker runs an older Leaseforge. Version 1.0.0rc1 lacks later fixes" in text
     assert ("past:1 Older Leaseforge 1.0.0rc1" in text, "here:1" in text) == (True, False)
 
 

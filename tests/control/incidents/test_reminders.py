@@ -39,52 +39,26 @@ def test_key_without_reason_and_end_warns_after_a_day(changes, opens):
 
 
 @pytest.mark.parametrize(
-    ("current", "version", "effect"),
+    ("current", "version", "is_older"),
     [
-        ("1.0.0rc2", "1.0.0rc1", "ignores steps, expiry, paused keys and rates per key"),
-        ("1.0.0rc3", "1.0.0rc2", "ignores tasks in classes and named signals"),
-        ("1.0.0", "1.0.0rc3", "ignores guarded queues"),
-        ("1.0.1", "1.0.0", "lacks later fixes"),
-        ("1.10.0", "1.9.0", "lacks later fixes"),
-        ("1.0.0rc10", "1.0.0rc9", None),
-        ("1.1.0", "1.1.0.dev0", None),
-        ("1.1.0", "1.1.0rc1", None),
-        ("1.1.0.dev0", "1.1.0rc1", None),
-        ("1.2.0", "1.1.0rc1", "lacks later fixes"),
-        ("1.0.0rc3", "1.0.0", None),
-        ("1.0.0", "1.0.0+local", None),
-        ("1.0.0", "unknown", None),
+        ("2.0.0", "1.6.0", True),
+        ("2.0.0rc1", "1.6.0", True),
+        ("1.10.0", "1.9.0", True),
+        ("2.1.0", "2.0.0rc1", True),
+        ("2.0.0rc10", "2.0.0rc9", False),
+        ("2.0.0", "2.0.0.dev0", False),
+        ("2.0.0", "2.0.0rc1", False),
+        ("2.0.0rc1", "2.0.0", False),
+        ("2.0.0", "2.0.0+local", False),
+        ("1.6.0", "2.0.0", False),
+        ("2.0.0", "unknown", False),
     ],
 )
-def test_versions_are_compared_by_their_numbers(monkeypatch, current, version, effect):
+def test_versions_are_compared_by_their_numbers(monkeypatch, current, version, is_older):
     monkeypatch.setattr(versions, "current_version", lambda: current)
-    worker = sample.worker(version=version)
 
-    assert versions.is_older(worker) == bool(effect)
+    assert versions.is_older(sample.worker(version=version)) == is_older
     assert not versions.is_older(sample.worker(version=version, state=WorkerState.LOST))
-    assert not effect or versions.describe_older([worker])[1] == f"Version {version} {effect}"
-
-
-@pytest.mark.parametrize("current", ["1.1.0.dev0", "1.1.0rc1", "1.1.0"])
-@pytest.mark.parametrize(
-    ("served", "version", "flags", "ignored"),
-    [
-        ("mail", "1.0.0", {"has_ordered_jobs": True, "has_costs": True}, ["ordered keys and costs"]),
-        ("mail", "1.0.0", {"has_costs": True}, ["costs"]),
-        ("mail", "1.0.0", {}, []),
-        ("other", "1.0.0", {"has_costs": True}, []),
-        ("mail", "1.1.0.dev0", {"has_costs": True}, []),
-        ("mail", "1.1.0rc1", {"has_costs": True}, []),
-    ],
-)
-def test_worker_that_ignores_options_of_its_queue_warns_at_once(monkeypatch, current, served, version, flags, ignored):
-    monkeypatch.setattr(versions, "current_version", lambda: current)
-    snapshot = sample.snapshot(replace(sample.queue("mail"), **flags), sample.worker(served, version=version))
-
-    found = find_incidents(snapshot, Signals(older_workers_since=snapshot.now))
-
-    assert [each.title for each in found] == [f"Workers of version 1.0.0 ignore the {each} in mail" for each in ignored]
-    assert not any(each.job_type for each in found)
 
 
 async def test_older_workers_open_one_warning_after_an_hour_that_survives_a_restart(store):

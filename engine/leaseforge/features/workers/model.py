@@ -81,9 +81,8 @@ class WorkerReport(msgspec.Struct, frozen=True):
 
     `running` names the first 100 jobs, `running_count` counts all. Without another report within `ttl_ms` the worker is
     lost. After a crash, the parent process adds `exit_status` (128 + the number for a signal) and `last_log`.
-    `abandoned` names the first 100 attempts that were settled although their code still runs. Only workers with
-    `can_inspect` report them and answer requests for stacks. `signatures` is the digest under which the worker
-    publishes the argument names of its tasks.
+    `abandoned` names the first 100 attempts that were settled although their code still runs. `signatures` is
+    the digest under which the worker publishes the argument names of its tasks.
     """
 
     id: str
@@ -107,15 +106,16 @@ class WorkerReport(msgspec.Struct, frozen=True):
     abandoned: tuple[ReportedJob, ...] = ()
     abandoned_count: int = 0
     can_inspect: bool = False
+    """Servers of 1.6.0 ask a worker for stacks only if it reports True."""
     signatures: str = ""
     has_all_queues: bool = False
     """True if it also takes queues that are newer than this report."""
     quiet_until_ms: int = 0
     """When a quiet worker resumes, as Unix time. 0 if it waits for a command."""
     attempts: RecentAttempts | None = None
-    """None for workers of earlier releases. They also ignore the end of a quiet command."""
+    """None in the stored reports of earlier releases."""
     has_strict_order: bool = False
-    """True if it claims from a queue only while the earlier ones in `queues` are empty. False before 1.3.0."""
+    """True if it claims from a queue only while the earlier ones in `queues` are empty."""
 
 
 @dataclass(frozen=True, slots=True)

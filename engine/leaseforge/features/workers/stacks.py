@@ -28,14 +28,12 @@ class StackStatus(StrEnum):
     OK = "ok"
     NOT_RUNNING = "not_running"
     NO_WORKER = "no_worker"
-    UNSUPPORTED = "unsupported"
     NO_ANSWER = "no_answer"
 
 
 _MESSAGES = {
     StackStatus.NOT_RUNNING: "The worker does not run this job now. The job has ended, or it waits for a slot.",
     StackStatus.NO_WORKER: "The worker has stopped or is lost.",
-    StackStatus.UNSUPPORTED: "This worker runs an older version of Leaseforge. Upgrade it to see stacks.",
     StackStatus.NO_ANSWER: "The worker has not answered yet. It answers when it renews its leases. Try again.",
 }
 
@@ -66,8 +64,6 @@ async def fetch_stack(store: Store, worker_id: str, job_id: str, *, timeout: flo
         return JobStack(StackStatus.NO_WORKER)
     if worker.state is WorkerState.LOST:
         return JobStack(StackStatus.NO_WORKER)
-    if not worker.can_inspect:
-        return JobStack(StackStatus.UNSUPPORTED)
     if not is_job_id(job_id):
         return JobStack(StackStatus.NOT_RUNNING)
     requested_at = await store.run(request_stack_call(worker_id, job_id))

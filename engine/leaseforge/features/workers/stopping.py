@@ -39,11 +39,10 @@ def ended_stop_state(worker: WorkerInfo | None, job_id: str, attempt: Attempt) -
         return None
     if worker is None or worker.exit_status is not None:
         return StopState.STOPPED
-    if worker.can_inspect and attempt.outcome in _ENDED_BY_ITS_WORKER and not attempt.abandoned:
+    if attempt.outcome in _ENDED_BY_ITS_WORKER and not attempt.abandoned:
         return StopState.STOPPED
     claim = (job_id, attempt.fence)
-    is_unknown = not worker.can_inspect or worker.state is WorkerState.LOST
-    if is_unknown or any((job.id, job.fence) == claim for job in worker.abandoned):
+    if worker.state is WorkerState.LOST or any((job.id, job.fence) == claim for job in worker.abandoned):
         return StopState.MAY_STILL_RUN
     if any((job.id, job.fence) == claim for job in worker.running):
         return StopState.MAY_STILL_RUN if attempt.abandoned else StopState.STOPPING

@@ -114,16 +114,6 @@ def test_purge_deletes_the_returned_jobs_that_it_counted(live_queue):
     assert run_all(live_queue) == [newer]
 
 
-def test_jobs_keep_their_old_places_while_an_older_worker_sweeps(live_queue):
-    flood, running = held_flood(live_queue)
-    live_queue.add_many(3, key="ada")
-    live_queue.raw.hset(live_queue.key("meta"), "full_sweep_at", live_queue.now_ms() - 1)
-    live_queue.sweep()
-    complete(live_queue, running)
-
-    assert run_all(live_queue)[:29] == flood[1:]
-
-
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 200))])
 def test_jobs_of_a_key_start_in_order_and_none_is_left(live_queue, seed):
     chance, running, started = random.Random(seed), [], []

@@ -258,15 +258,6 @@ def test_long_line_is_sorted_in_several_rounds_and_cut_at_the_limit(live_queue, 
     assert (runner.chosen(operation), counted.is_cut) == (ids[:1100], True)
 
 
-def test_server_of_an_earlier_release_cannot_finish_a_count_that_sorts(live_queue, runner):
-    live_queue.add_many(150, **ORDERED)
-    operation = runner.create("delete")
-
-    runner.step(operation)
-
-    assert int(live_queue.raw.hget(live_queue.key(f"bulk:{operation.id}"), "source")) < 0
-
-
 def test_count_of_a_removal_that_1_2_0_has_begun_to_sort_starts_again(live_queue, runner):
     ids = live_queue.add_many(150, **ORDERED)
     operation = runner.create("delete")

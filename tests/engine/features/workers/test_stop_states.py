@@ -11,9 +11,7 @@ from leaseforge.model.jobs import Attempt
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 LATER = NOW + timedelta(seconds=3)
-WORKER = WorkerInfo(
-    "w", "host", 1, "1", (), (), 4, WorkerState.RUNNING, 0, 0, 30_000, last_seen_at=LATER, can_inspect=True
-)
+WORKER = WorkerInfo("w", "host", 1, "1", (), (), 4, WorkerState.RUNNING, 0, 0, 30_000, last_seen_at=LATER)
 JOB = ReportedJob("job", "default", "echo", 7, 0, "timeout")
 RUNS_IT = {"running": (JOB,), "running_count": 1}
 
@@ -23,7 +21,6 @@ RUNS_IT = {"running": (JOB,), "running_count": 1}
     [
         ("failed", False, {}, None),
         ("cancelled", False, RUNS_IT, StopState.STOPPED),
-        ("cancelled", False, {"can_inspect": False}, StopState.MAY_STILL_RUN),
         ("timeout", True, {"abandoned": (JOB,), "abandoned_count": 1}, StopState.MAY_STILL_RUN),
         ("timeout", True, {"last_seen_at": NOW}, StopState.MAY_STILL_RUN),
         ("timeout", True, {"abandoned_count": 101}, StopState.MAY_STILL_RUN),

@@ -104,9 +104,3 @@ local function has_returned(K, key)
   redis.call('UNLINK', returned_key(key))
   return false
 end
-
--- Returns the time of the last sweep by a worker before 1.3.0, or 0. Such workers would let a newer job pass a returned
--- one. Their sweeps set only `full_sweep_at`, and come at least every 2 s unless the queue is idle (check_idle.lua).
-local function last_old_sweep(meta)
-  return stored_time(meta.full_sweep_at ~= meta.new_sweep_at and meta.full_sweep_at or meta.old_sweep_at) or 0
-end

@@ -218,8 +218,16 @@ def test_middleware_that_nothing_uses_stops_the_start(write: Write, tmp_path: Pa
 
 
 @pytest.mark.parametrize("target", ["author_tasks", "author_tasks:send"])
-def test_middleware_of_another_task_is_no_mistake(write: Write, tmp_path: Path, target: str) -> None:
-    write("author_tasks.py", HOOKS + GOOD + "audit = Hooks('audit')\n@task(middleware=[audit])\ndef t(ctx): ...\n")
+@pytest.mark.parametrize(
+    "other",
+    [
+        "@task(middleware=[audit])\ndef t(ctx): ...\n",
+        "class Reports:\n    @staticmethod\n    @task(middleware=[audit])\n    def t(ctx): ...\n",
+    ],
+    ids=["function", "class"],
+)
+def test_middleware_of_another_task_is_no_mistake(write: Write, tmp_path: Path, target: str, other: str) -> None:
+    write("author_tasks.py", HOOKS + GOOD + "audit = Hooks('audit')\n" + other)
 
     assert "send" in load_tasks([target], folder=tmp_path)
 

@@ -46,6 +46,8 @@ def is_unknown_setting(variable: str) -> bool:
 def _find_similar_setting(name: str) -> str | None:
     if name.startswith("REDIS_"):  # the URL has the host, the password and all else
         return "REDIS_URL"
+    if name.startswith("OIDC_") and "ORIGIN" in name:  # the closest spelling would trust these hosts as the provider
+        return "OIDC_RETURN_URLS"
     longer = [each for each in (f"WORKER_{name}", f"WORKER_{name}_MB", f"{name}_SECONDS") if each in SETTINGS]
     similar = longer or difflib.get_close_matches(name, SETTINGS, n=1, cutoff=_MIN_SIMILARITY)
     return similar[0] if similar else None

@@ -7,13 +7,15 @@ from typing import Literal
 
 import msgspec
 
+from leaseforge_control.masking import item_name
+
 _TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"|[{}\[\],:]|[^\s{}\[\],:"]+')
 _NEXT_BRACKET = re.compile(r'(?:[^"{}\[\]]++|"(?:[^"\\]++|\\.)*+")*+(.)')
 
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A JSON token. `name` is the key of its object member, or empty."""
+    """A JSON token. `name` is the key of its object member. An item of a list has its `item_name`."""
 
     kind: Literal["open", "close", "name", "value", "mark", "skipped"]
     text: str
@@ -28,7 +30,8 @@ def tokens(text: str, *, should_skip: Callable[[str, int], bool] | None = None) 
     `should_skip` gets the name and the depth of each container. A skipped one is one token, with its first bracket.
     """
     in_object: list[bool] = []
-    name = ""
+    outer_names: list[str] = []
+    name = previous = ""
     wants_name = False
     end = 0
     while found := _TOKEN.search(text, end):
@@ -39,20 +42,24 @@ def tokens(text: str, *, should_skip: Callable[[str, int], bool] | None = None) 
         elif word in ("{", "["):
             yield Token("open", word, start, end, name)
             in_object.append(word == "{")
-            name, wants_name = "", word == "{"
+            outer_names.append(name)
+            wants_name = word == "{"
         elif word in ("}", "]"):
             in_object.pop()
+            outer_names.pop()
             yield Token("close", word, start, end)
             wants_name = False
         elif word in (",", ":"):
             yield Token("mark", word, start, end)
             wants_name = word == "," and in_object[-1]
-            name = name if word == ":" else ""
+            if word == "," and not wants_name:
+                name = item_name(outer_names[-1], previous[1:-1])
         elif wants_name:
             name = msgspec.json.decode(word, type=str)
             yield Token("name", word, start, end, name)
         else:
             yield Token("value", word, start, end, name)
+        previous = word
 
 
 def _find_container_end(text: str, start: int) -> int:

@@ -11,6 +11,7 @@ from leaseforge_console.job_detail.json_text import compact, find_json_error, pr
 from leaseforge_console.json_tokens import tokens
 from leaseforge_console.payloads import reveal, show
 from tests.support.generated_json import SECRET, draw_documents
+from tests.support.secret_values import HARMLESS, SECRETS
 
 pytestmark = pytest.mark.slow
 
@@ -97,3 +98,21 @@ def test_half_a_character_is_named_exactly_if_the_parser_finds_one(chance):
         text = '"' + "".join(chance.choices((r"\ud83d", r"\uDE00", r"\\", "ud83d", r"\u0041"), k=3)) + '"'
 
         assert ("half of a character" not in str(find_json_error(text))) is is_valid(text), text
+
+
+@pytest.mark.parametrize(("value", "masked"), [*SECRETS, *zip(HARMLESS, HARMLESS, strict=True)])
+def test_the_page_the_file_and_the_editor_mask_as_the_api_does(value, masked):
+    text = json.dumps(value)
+    marked, secrets = with_markers(text)
+
+    assert json.loads(show(text.encode(), JSON).text) == masked
+    assert json.loads(as_file(text.encode(), JSON, job_id="1", part="payload").content) == masked
+    assert (SECRET in marked, bool(secrets)) == (False, value != masked)
+    assert json.loads(restored(pretty(marked), secrets)[0]) == value
+
+
+@pytest.mark.parametrize("start", ["x" * 1985, "token=" + "x" * 7975])
+def test_the_cut_of_a_long_string_shows_no_part_of_a_secret(start):
+    content = json.dumps(f"{start} redis://:hunter2hunter2@db {'y' * 9000}").encode()
+
+    assert "hun" not in show(content, JSON).text

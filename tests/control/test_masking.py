@@ -10,10 +10,12 @@ import pytest
 from leaseforge.features.search.payloads import Payload
 from leaseforge.model.errors import BadInput
 from leaseforge.model.redaction import MASK, is_secret
+from leaseforge_control.copied_masks import check_no_copied_mask, has_copied_mask
 from leaseforge_control.jobs.arguments import find_words
 from leaseforge_control.jobs.exported_job import ExportedJob, import_job
-from leaseforge_control.masking import MaskedText, check_no_copied_mask, masked_json, masked_text, shown
+from leaseforge_control.masking import MaskedText, masked_json, masked_text, shown
 from tests.support.generated_json import SECRET, draw_documents
+from tests.support.secret_values import HARMLESS, SECRETS
 
 
 def test_json_without_secrets_is_passed_on_byte_for_byte() -> None:
@@ -88,6 +90,7 @@ def test_a_value_that_is_too_deep_to_search_for_secrets_is_not_shown() -> None:
         b'{"password": "hunter2", "password": ""}',
         b'{"deep": [{"db": {"password": "hunter2"}, "db": 1}]}',
         b'{"password": {"old": "hunter2"}, "password": null}',
+        b'{"url": ["postgres://app:hunter2@db"], "url": null}',
     ],
 )
 def test_a_duplicate_json_key_shows_only_the_checked_value(content: bytes) -> None:
@@ -146,16 +149,24 @@ def test_a_secret_is_masked_when_a_harmless_member_follows() -> None:
     assert shown(b'{"password":"hunter2","to":"ada"}').json == b'{"password":"[masked]","to":"ada"}'
 
 
-def test_masking_by_value_covers_names_lists_and_numbers() -> None:
-    value = {"password=hunter2 x": None, "cards": [4111111111111111, "4111111111111111", 7]}
+@pytest.mark.parametrize(("value", "masked"), SECRETS)
+def test_secrets_inside_values_are_masked_and_a_copy_is_recognised(value, masked) -> None:
     content = json.dumps(value).encode()
 
-    assert masked_json(content, by_value=True) == {"password=[masked] x": None, "cards": [MASK, MASK, 7]}
-    assert masked_json(content) == value
+    assert json.loads(shown(content).json) == masked_json(content) == masked
+    assert masked_json(shown(content).json) == masked
+    assert (has_copied_mask(content), has_copied_mask(shown(content).json)) == (False, True)
+
+
+@pytest.mark.parametrize("value", HARMLESS)
+def test_harmless_values_are_neither_masked_nor_refused(value) -> None:
+    content = json.dumps(value).encode()
+
+    assert (shown(content), has_copied_mask(content)) == (MaskedText(json=content), False)
 
 
 def test_text_that_is_also_valid_json_is_masked_as_text() -> None:
-    assert masked_text(b'"a password=hunter2 b"', "text/plain") == '"a password=[masked] b"'
+    assert masked_text(b'"a password=hunter2 b"', "text/plain") == '"a password=[masked value] b"'
     assert find_words(Payload(content=b'"a password=hunter2 b"', content_type="text/plain"), ["hunter2"]) is None
 
 
@@ -175,6 +186,7 @@ def test_harmless_content_that_is_not_json_is_shown_unchanged(content, content_t
         (b'[{"renamed":"[masked]"}]', b'[{"password":"hunter2"}]', True),
         (b'[{"password":"changed","note":"[masked]"}]', b'[{"password":"hunter2"}]', False),
         (b'{"field":"password","note":"[masked]"}', b'{"password":"hunter2"}', False),
+        (b'{"url":"postgres://[masked]@other"}', b'{"url":"postgres://app:hunter2@db"}', True),
         (b'{"renamed":"ada"}', b'{"to":"ada"}', False),
     ],
 )
@@ -183,9 +195,9 @@ def test_an_edit_is_refused_only_if_a_mask_replaces_a_secret(payload, stored, is
         check_no_copied_mask(payload, stored, "application/json")
 
 
-@pytest.mark.parametrize(("word", "excerpt"), [("ada", "to:ada"), ("4111111111111111", MASK)])
-def test_the_excerpt_of_a_match_inside_a_secret_is_only_the_mask(word, excerpt):
-    payload = Payload(content=b'{"to":"ada","note":"4111111111111111"}', content_type="application/json")
+@pytest.mark.parametrize(("word", "excerpt"), [("ada", "to:ada"), ("4111111111111111", None)])
+def test_a_search_confirms_no_guess_of_a_secret(word, excerpt):
+    payload = Payload(content=b'{"to":"ada","card":"4111111111111111"}', content_type="application/json")
 
     assert find_words(payload, [word]) == excerpt
 

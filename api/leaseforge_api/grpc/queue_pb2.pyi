@@ -134,7 +134,7 @@ class GetJobRequest(_message.Message):
     def __init__(self, id: _Optional[str] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("id", "task_type", "queue", "state", "attempts", "progress_percent", "progress_note", "error", "result", "created_at", "finished_at")
+    __slots__ = ("id", "task_type", "queue", "state", "attempts", "progress_percent", "progress_note", "error", "result", "created_at", "finished_at", "result_masked")
     ID_FIELD_NUMBER: _ClassVar[int]
     TASK_TYPE_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
@@ -146,6 +146,7 @@ class Job(_message.Message):
     RESULT_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_FIELD_NUMBER: _ClassVar[int]
     FINISHED_AT_FIELD_NUMBER: _ClassVar[int]
+    RESULT_MASKED_FIELD_NUMBER: _ClassVar[int]
     id: str
     task_type: str
     queue: str
@@ -157,4 +158,5 @@ class Job(_message.Message):
     result: bytes
     created_at: float
     finished_at: float
-    def __init__(self, id: _Optional[str] = ..., task_type: _Optional[str] = ..., queue: _Optional[str] = ..., state: _Optional[str] = ..., attempts: _Optional[int] = ..., progress_percent: _Optional[int] = ..., progress_note: _Optional[str] = ..., error: _Optional[str] = ..., result: _Optional[bytes] = ..., created_at: _Optional[float] = ..., finished_at: _Optional[float] = ...) -> None: ...
+    result_masked: bool
+    def __init__(self, id: _Optional[str] = ..., task_type: _Optional[str] = ..., queue: _Optional[str] = ..., state: _Optional[str] = ..., attempts: _Optional[int] = ..., progress_percent: _Optional[int] = ..., progress_note: _Optional[str] = ..., error: _Optional[str] = ..., result: _Optional[bytes] = ..., created_at: _Optional[float] = ..., finished_at: _Optional[float] = ..., result_masked: _Optional[bool] = ...) -> None: ...

@@ -1,6 +1,7 @@
 """Routes that show, configure, pause, resume and purge queues."""
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Annotated
 
 from litestar import Router, get, patch, post
@@ -38,6 +39,7 @@ from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.queues import configure_queue, pause_queue, purge_queue, resume_queue
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.masking import has_secret
 
 State = Annotated[StateName, QueryParameter(name="state", description="Jobs in this state.")]
 
@@ -75,7 +77,8 @@ async def jobs(
 @get("/{name:str}/composition", summary="Show a queue's composition", **permission(Permission.JOBS_READ))
 async def composition(name: FromPath[str], reader: ReaderDep, in_state: State = "ready") -> Composition:
     """The most frequent types of the queue's jobs in one state; tags, keys, creators and priorities from a sample."""
-    return await reader.run(get_composition(name, state_named(in_state)))
+    found = await reader.run(get_composition(name, state_named(in_state)))
+    return replace(found, tags=tuple(tag for tag in found.tags if not has_secret(tag.value)))
 
 
 @get("/{name:str}/held-keys", summary="List a queue's held keys", **permission(Permission.JOBS_READ))

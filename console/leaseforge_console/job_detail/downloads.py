@@ -4,7 +4,6 @@ from dataclasses import dataclass
 
 import msgspec
 
-from leaseforge.model.redaction import MASK
 from leaseforge_console.job_detail.json_text import without_secrets
 from leaseforge_console.payloads import mask_text
 from leaseforge_control.masking import is_json
@@ -34,7 +33,7 @@ def as_file(content: bytes, content_type: str, *, job_id: str, part: str, reveal
     kind = _JSON if is_json(content_type) and _is_well_formed(content) else _TEXT
     if reveal:
         return _file(content, kind, job_id, part)
-    masked = without_secrets(text, lambda *_: f'"{MASK}"') if kind is _JSON else mask_text(text)[0]
+    masked = without_secrets(text, lambda _, secret: secret.masked) if kind is _JSON else mask_text(text)[0]
     return _file(masked.encode(), kind, job_id, part)
 
 

@@ -19,8 +19,8 @@ from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.copied_masks import check_no_copied_mask
 from leaseforge_control.jobs.offload import run_sized
-from leaseforge_control.masking import check_no_copied_mask
 from leaseforge_control.reads.reader import Reader, load_job
 
 

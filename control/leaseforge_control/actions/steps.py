@@ -17,6 +17,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.jobs import authorize_found, authorize_job
+from leaseforge_control.copied_masks import check_no_mask
 from leaseforge_control.reads.reader import step_value
 
 
@@ -32,6 +33,7 @@ async def signal_job(context: ActionContext, job_id: str, name: str, value: byte
     name = check_step_name(name)
     context.note(step=name)
     check_json_depth(value, "value")
+    check_no_mask(value, "value")
     result = await context.store.run(steps.signal_job(job_id, name, value, queue=job.queue))
     context.finish(log_events.JOB_SIGNALLED, job_id=job_id, step=name)
     return result

@@ -12,7 +12,6 @@ import msgspec
 from leaseforge.features.search.payloads import Payload, read_payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Job
-from leaseforge.model.redaction import MASK
 from leaseforge.model.typed_text import QUOTES, trim
 from leaseforge.store.call import Plan
 from leaseforge.tasks.arguments import META_FIELD
@@ -52,7 +51,7 @@ def list_arguments(job: Job) -> tuple[tuple[str, str], ...]:
 @lru_cache(maxsize=512)
 def _list_arguments(content: bytes) -> tuple[tuple[str, str], ...]:
     try:
-        arguments = _read_arguments(content, by_value=True)
+        arguments = _read_arguments(content)
     except ValueError:
         return ()
     if not isinstance(arguments, dict):
@@ -76,8 +75,8 @@ def _cut(text: str, limit: int) -> str:
     return text if len(text) <= limit else f"{text[: limit - 1]}…"
 
 
-def _read_arguments(content: bytes, *, by_value: bool) -> Any:
-    arguments = masked_json(content, by_value=by_value)
+def _read_arguments(content: bytes) -> Any:
+    arguments = masked_json(content)
     if isinstance(arguments, dict):
         arguments.pop(META_FIELD, None)
     return arguments
@@ -93,12 +92,11 @@ def parse_words(text: str) -> list[str]:
 
 def find_words(payload: Payload, words: Sequence[str]) -> str | None:
     """Returns the masked argument with the first word, or None unless the payload has all words."""
-    lower = _lower(_searchable_text(payload.content or b"", payload.content_type))
+    text = _searchable_text(payload.content or b"", payload.content_type)
+    lower = _lower(text)
     if any(_find_word(lower, word) < 0 for word in words):
         return None
-    text = _searchable_text(payload.content or b"", payload.content_type, by_value=True)
-    if (start := _find_word(_lower(text), words[0])) < 0:
-        return MASK
+    start = _find_word(lower, words[0])
     end = start + len(words[0])
     before = _SEPARATOR.split(text[max(start - _CONTEXT, 0) : start])[-1]
     after = _SEPARATOR.split(text[end : end + _CONTEXT])[0]
@@ -115,10 +113,10 @@ def _lower(text: str) -> str:
     return text.replace("\u0130", "i").lower()
 
 
-def _searchable_text(content: bytes, content_type: str, *, by_value: bool = False) -> str:
+def _searchable_text(content: bytes, content_type: str) -> str:
     if is_json(content_type):
         try:
-            return _flatten(_read_arguments(content, by_value=by_value))
+            return _flatten(_read_arguments(content))
         except ValueError:
             pass
     return _flatten(masked_text(content, content_type))

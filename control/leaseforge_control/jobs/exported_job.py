@@ -1,6 +1,5 @@
 """A job in a JSON Lines export, and the new job that an import makes of it."""
 
-import base64
 import uuid
 from datetime import datetime
 from typing import Annotated, Any
@@ -13,7 +12,7 @@ from leaseforge.model.jobs import Job, NewJob, to_ms
 from leaseforge.model.json_depth import check_json_depth
 from leaseforge.model.redaction import MASK
 from leaseforge.model.validation import JSON, is_job_id, new_job
-from leaseforge_control.masking import shown
+from leaseforge_control.copied_masks import has_copied_mask
 
 # Another value would make a repeated import store its jobs again.
 _NAMESPACE = uuid.UUID("6d1f5c0e-8a3b-4f47-9c52-2b7e0d94a1c3")
@@ -116,7 +115,7 @@ def import_job(job: ExportedJob, *, created_by: str | None, prefix: str = "") ->
             expires_at=job.expires_at,
             created_by=created_by,
         )
-        if _has_masked_secret(imported):
+        if has_copied_mask(imported.payload):
             raise BadInput([FieldProblem("payload", f"still has {MASK} in place of a secret: put the secret back")])
         return imported
     except BadInput as error:
@@ -137,17 +136,6 @@ def _payload(job: ExportedJob) -> bytes:
     if len(job.payload) <= limits.MAX_PAYLOAD_BYTES:  # `new_job` refuses a larger one
         check_json_depth(bytes(job.payload), "payload")
     return bytes(job.payload)
-
-
-def _has_masked_secret(job: NewJob) -> bool:
-    """Returns whether the mask stands where an export puts it. In other places it is ordinary text."""
-    if MASK.encode() not in job.payload:
-        return False
-    # Masking again removes the marker only from the places of secrets.
-    marker = uuid.uuid4().hex.encode()
-    marked = job.payload.replace(MASK.encode(), marker)
-    masked = shown(marked, job.content_type)
-    return (masked.json or base64.b64decode(masked.base64 or "")).count(marker) < marked.count(marker)
 
 
 def _ms(seconds: float | None) -> int | None:

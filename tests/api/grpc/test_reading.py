@@ -27,7 +27,7 @@ RESULT = b'{"sent":1,"password":"hunter2"}'
 @pytest.mark.parametrize(
     ("role", "result"),
     [
-        (Role.PRODUCER, b'{"sent":1,"password":"[masked]"}'),
+        (Role.PRODUCER, RESULT),
         (Role.OPERATOR, b'{"sent":1,"password":"[masked]"}'),
         (Role.VIEWER, b""),
     ],
@@ -40,6 +40,7 @@ async def test_a_job_is_shown_with_what_the_caller_may_read(
 
     shown = await stub.GetJob(GetJobRequest(id=job.id), metadata=as_metadata(bearer(role)))
 
+    assert shown.result_masked is (role is Role.OPERATOR)
     assert (shown.id, shown.task_type, shown.queue, shown.state, shown.attempts) == (
         job.id,
         "a",

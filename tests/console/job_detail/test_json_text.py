@@ -31,7 +31,7 @@ def test_an_invisible_character_is_written_as_an_escape_of_the_same_value() -> N
 def test_secrets_come_back_to_where_their_markers_stand() -> None:
     marked, values = with_markers(TEXT)
 
-    assert values == ('"x"', "[1, 2]")
+    assert [value.raw for value in values] == ['"x"', "[1, 2]"]
     assert '"tokens": "•••••• 2"' in marked
     assert restored(marked, values) == (TEXT, None)
     assert restored('{"secret": {"x": ["•••••• 1"]}}', values) == ('{"secret": {"x": ["x"]}}', None)
@@ -52,7 +52,7 @@ def test_secrets_come_back_to_where_their_markers_stand() -> None:
     ],
 )
 def test_a_marker_counts_only_where_its_value_is_masked_again(text: str) -> None:
-    whole, fault = restored(text, ('"x"', "[1, 2]"))
+    whole, fault = restored(text, with_markers(TEXT)[1])
 
     assert whole == ""
     assert fault is not None
@@ -129,3 +129,10 @@ def test_the_arrow_of_an_excerpt_stands_under_the_fault_also_behind_escapes() ->
     assert fault is not None
     line, arrow = fault.excerpt.split("\n")
     assert line[arrow.index("^")] == "b"
+
+
+@pytest.mark.parametrize(("name", "is_allowed"), [("source", True), ("password", False)])
+def test_a_marker_of_a_url_moves_only_if_no_more_of_it_becomes_visible(name, is_allowed):
+    _, values = with_markers(json.dumps({name: "postgres://app:hunter2@db"}))
+
+    assert (restored('{"target": "•••••• 1"}', values)[1] is None) is is_allowed

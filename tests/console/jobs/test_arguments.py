@@ -184,20 +184,20 @@ async def test_a_row_sets_values_apart_from_their_names(operator, store, payload
         ({"sk_live_hunter2hunter2": 1}, "hunter2"),
         ("x" * 72 + " postgres://app:hunter2hunter2@db", "hunt"),
         ("4242 4242 4242 4242", "4242 42"),
-        (4242424242424242, "42424242"),
+        ({"card": 4242424242424242}, "42424242"),
     ],
 )
-async def test_rows_and_excerpts_mask_what_looks_like_a_secret_but_the_search_finds_it(operator, store, value, secret):
+async def test_what_looks_like_a_secret_is_neither_shown_nor_found(operator, store, value, secret):
     job = await store.run(enqueue_job(new_job("sync", {"to": value})))
 
     for search in ("", "to", secret):
         rows = live_regions((await operator.get(f"/console/jobs?arguments={search}")).text)["jobs"]
-        assert ("sync" in rows, secret in words(rows)) == (True, False)
-    assert secret in await operator.text(f"/console/jobs/{job.id}")
+        assert ("sync" in rows, secret in words(rows)) == (search != secret, False)
+    assert secret not in await operator.text(f"/console/jobs/{job.id}")
 
 
 def test_rows_mask_search_fields_and_tags_too():
-    assert job_summary(sample.job(search=("card:4242424242424242",))) == "card [masked]"
+    assert job_summary(sample.job(search=("card:4242424242424242",))) == "card [masked value]"
     assert job_summary(sample.job(tags=("sk_live_hunter2hunter2",))).startswith("[masked] · ")
 
 

@@ -1,7 +1,7 @@
 """Refuses content that was copied from a masked view, so that no task gets a mask in place of a secret."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import msgspec
@@ -18,6 +18,12 @@ _NOT_JSON = (ValueError, msgspec.DecodeError, RecursionError)
 def check_no_mask(content: bytes, field: str) -> None:
     """Raises BadInput if a new payload or value has a mask in place of a secret."""
     if has_copied_mask(content):
+        raise _refusal(field)
+
+
+def check_no_masked_tag(tags: Iterable[str], field: str) -> None:
+    """Raises BadInput if a tag of a new job has a mask."""
+    if any(map(ANY_MASK.search, tags)):
         raise _refusal(field)
 
 

@@ -13,7 +13,7 @@ from leaseforge.model.redaction import MASK, is_secret
 from leaseforge_control.copied_masks import check_no_copied_mask, has_copied_mask
 from leaseforge_control.jobs.arguments import find_words
 from leaseforge_control.jobs.exported_job import ExportedJob, import_job
-from leaseforge_control.masking import MaskedText, masked_json, masked_text, shown
+from leaseforge_control.masking import MaskedText, masked_json, masked_tag, masked_text, shown
 from tests.support.generated_json import SECRET, draw_documents
 from tests.support.secret_values import HARMLESS, SECRETS
 
@@ -207,3 +207,19 @@ def test_an_import_takes_a_mask_that_replaces_no_secret():
     exported = ExportedJob("00000000-0000-4000-8000-000000000001", "mail", "echo", msgspec.Raw(payload))
 
     assert import_job(exported, created_by="ada").payload == payload
+
+
+@pytest.mark.parametrize(
+    ("tag", "masked"),
+    [
+        ("password:hunter2", "password:[masked]"),
+        ("pin:0042", "pin:[masked]"),
+        ("postgres://app:hunter2@db", "postgres://[masked]@db"),
+        ("card:4242424242424242", "card:[masked]"),
+        ("order:4242424242424242", "order:4242424242424242"),
+        ("order:0042", "order:0042"),
+        ("password-reset", "password-reset"),
+    ],
+)
+def test_a_tag_is_masked_like_a_member_of_a_payload(tag, masked):
+    assert masked_tag(tag) == masked

@@ -15,6 +15,6 @@ HARMLESS = [
     {"order": 4242424242424242, "tweet": "4242424242424242", "card_id": "4242424242424242"},
     {"plan": "Basic subscription", "file": "https://example.com/get?key=reports/2026.csv"},
     {"token_usage": {"total": 5}, "completion_tokens_details": {"audio": 0}, "token_type": "Bearer", "tokenizer": "a"},
-    {"argv": ["dump", "--password-file", "/run/pw", "--no-password", "db"]},
+    {"argv": ["dump", "--password-file", "/run/pw", "--no-password", "db", "--max-tokens", "400"]},
     {"note": "[masked]", "error": "cannot reach postgres://[masked]@db with password=[masked]"},
 ]

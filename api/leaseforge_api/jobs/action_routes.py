@@ -7,10 +7,8 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, FromQuery, JSONBody
 from msgspec import UNSET
 
-from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Job
 from leaseforge.model.json_depth import check_json_depth
-from leaseforge.model.redaction import MASK
 from leaseforge_api.action_access import performs
 from leaseforge_api.dependencies import ActionCtx, ReaderDep
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
@@ -69,8 +67,6 @@ async def edit(job: NamedDependency[JobAction], data: JSONBody[EditRequest]) -> 
     check_json_depth(payload, "payload")
 
     def is_seen(stored: Job) -> bool:
-        if MASK.encode() in payload and MASK.encode() not in (stored.payload or b""):
-            raise BadInput([FieldProblem("payload", f"contains {MASK}: send the real value")])
         if data.old_payload is UNSET:
             return True
         job.context.identity.require(Permission.PAYLOADS_READ, stored.queue)

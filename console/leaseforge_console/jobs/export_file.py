@@ -26,7 +26,7 @@ from leaseforge_console.filters import iso
 from leaseforge_console.jobs.export_limits import SessionEnded, while_signed_in
 from leaseforge_control.jobs.exported_job import export_options
 from leaseforge_control.jobs.offload import content_size, run_sized
-from leaseforge_control.masking import MaskedText, shown
+from leaseforge_control.masking import MaskedText, masked_tag, shown
 
 MAX_JOBS = 100_000
 MAX_JOBS_WITH_PAYLOADS = 10_000
@@ -72,7 +72,7 @@ COLUMNS: Mapping[str, Callable[[Job], Value]] = {
     "finished_at": lambda job: _instant(job.finished_at),
     "worker": lambda job: job.worker,
     "created_by": lambda job: job.created_by,
-    "tags": lambda job: list(job.tags),
+    "tags": lambda job: list(map(masked_tag, job.tags)),
     "reason": lambda job: job.reason,
     "error_kind": lambda job: job.error.kind if job.error else None,
     "error_message": lambda job: job.error.message if job.error else None,

@@ -12,7 +12,7 @@ from leaseforge.model.jobs import Job, NewJob, to_ms
 from leaseforge.model.json_depth import check_json_depth
 from leaseforge.model.redaction import MASK
 from leaseforge.model.validation import JSON, is_job_id, new_job
-from leaseforge_control.copied_masks import has_copied_mask
+from leaseforge_control.copied_masks import check_no_masked_tag, has_copied_mask
 
 # Another value would make a repeated import store its jobs again.
 _NAMESPACE = uuid.UUID("6d1f5c0e-8a3b-4f47-9c52-2b7e0d94a1c3")
@@ -117,6 +117,7 @@ def import_job(job: ExportedJob, *, created_by: str | None, prefix: str = "") ->
         )
         if has_copied_mask(imported.payload):
             raise BadInput([FieldProblem("payload", f"still has {MASK} in place of a secret: put the secret back")])
+        check_no_masked_tag(imported.tags, "tags")
         return imported
     except BadInput as error:
         raise type(error)(

@@ -107,7 +107,6 @@ async def test_mask_does_not_replace_a_secret(client, admin, store, path, stored
     )
 
     kept = (await store.run(get_schedule("sync"))).job if "schedules" in path else await store.run(get_job(job.id))
-    is_refused |= "edit" in path and "[masked]" not in stored  # it refuses any new mask
     assert (answer.status_code, kept.payload.decode()) == ((400, stored) if is_refused else (200, sent))
 
 

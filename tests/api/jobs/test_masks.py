@@ -44,3 +44,15 @@ async def test_no_route_stores_a_payload_that_was_read_with_masks(client, admin,
 
         assert (answer.status_code, field in answer.text, "send the real value" in answer.text) == (400, True, True)
     assert (await client.get("/api/jobs", headers=admin)).json()["total"] == 1
+
+
+async def test_others_get_a_tag_with_a_secret_masked_and_cannot_store_the_copy(client, bearer, admin):
+    body = {"type": "a", "tags": ["api_key:hunter2", "order:7"]}
+    job = (await client.post("/api/jobs", json=body, headers=bearer(Role.PRODUCER))).json()
+
+    own = await client.get(f"/api/jobs/{job['id']}", headers=bearer(Role.PRODUCER))
+    [listed] = (await client.get("/api/jobs", headers=admin)).json()["items"]
+    copy = await client.post("/api/jobs", json=body | {"tags": listed["tags"]}, headers=admin)
+
+    assert (own.json()["tags"], listed["tags"]) == (body["tags"], ["api_key:[masked]", "order:7"])
+    assert (copy.status_code, "send the real value" in copy.text) == (400, True)

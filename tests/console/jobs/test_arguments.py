@@ -197,7 +197,7 @@ async def test_what_looks_like_a_secret_is_neither_shown_nor_found(operator, sto
 
 
 def test_rows_mask_search_fields_and_tags_too():
-    assert job_summary(sample.job(search=("card:4242424242424242",))) == "card [masked value]"
+    assert job_summary(sample.job(search=("card:4242424242424242",))) == "card [masked]"
     assert job_summary(sample.job(tags=("sk_live_hunter2hunter2",))).startswith("[masked] · ")
 
 

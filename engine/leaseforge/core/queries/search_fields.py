@@ -51,7 +51,7 @@ def check_search_fields(names: object) -> tuple[str, ...]:
         if name in RESERVED_NAMES:
             raise ValueError(f"cannot search by {name!r}: queries reserve this name. Rename the field or use a tag")
         if is_secret(name, "value"):
-            raise ValueError(f"cannot search by {name!r}: it looks like a secret, and search fields are not masked")
+            raise ValueError(f"cannot search by {name!r}: it looks like a secret, and a search would confirm guesses")
     return tuple(dict.fromkeys(names))
 
 

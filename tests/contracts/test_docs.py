@@ -179,6 +179,7 @@ def test_this_release_has_notes_and_a_layout_version() -> None:
 
 
 def test_the_index_links_every_guide_and_every_page_on_operations() -> None:
-    pages = [path.relative_to(ROOT / "docs") for path in PAGES if path.parent.name in ("guides", "operations")]
+    docs = ROOT / "docs"
+    pages = [path.relative_to(docs) for path in PAGES if path.parent in (docs / "guides", docs / "operations")]
 
     assert [page for page in pages if f"]({page})" not in read("docs/README.md")] == []

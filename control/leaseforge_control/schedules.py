@@ -3,8 +3,9 @@
 from datetime import datetime
 from itertools import islice
 
+from leaseforge.features.schedules.firing import run_times
 from leaseforge.features.schedules.model import ScheduleInfo
-from leaseforge.model.schedule import due_times, from_unix_ms
+from leaseforge.model.schedule import from_unix_ms
 
 NEXT_RUNS = 5
 
@@ -13,5 +14,5 @@ def next_runs(info: ScheduleInfo) -> list[datetime]:
     """Starts at the stored due time, so that pauses and skipped runs show."""
     if info.next_run_at is None:
         return []
-    later = due_times(info.when, info.name, round(max(info.next_run_at, info.as_of).timestamp() * 1000))
+    later = run_times(info, round(max(info.next_run_at, info.as_of).timestamp() * 1000))
     return [info.next_run_at, *map(from_unix_ms, islice(later, NEXT_RUNS - 1))]

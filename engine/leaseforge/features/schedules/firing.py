@@ -1,16 +1,17 @@
 """Turns the due times of schedules into jobs. All times come from Redis, never from the worker's clock."""
 
 import uuid
+from collections.abc import Iterator
 from dataclasses import replace
 from itertools import chain, islice, takewhile
 
 from leaseforge.core.queries.search_fields import with_search_tags
 from leaseforge.core.transitions.enqueue import register_queue
-from leaseforge.features.schedules.calls import NewRun, delete_call, fire_call, read_call
+from leaseforge.features.schedules.calls import SKIPPED_RUNS, NewRun, delete_call, fire_call, read_call, write_call
 from leaseforge.features.schedules.model import DELETE_UNDECLARED_AFTER, LATE_AFTER, MAX_MISSED, ScheduleInfo
 from leaseforge.model.errors import ScriptFault
 from leaseforge.model.jobs import to_ms
-from leaseforge.model.schedule import Schedule, due_times, from_unix_ms, has_same_times, latest_due_time
+from leaseforge.model.schedule import Schedule, due_times, from_unix_ms, has_same_times, latest_due_time, to_unix_ms
 from leaseforge.store.call import Plan
 
 
@@ -20,7 +21,7 @@ def fire_due(queue: str, name: str, *, is_declared_here: bool, own_times: Schedu
     Returns `conflict` if another caller was faster, and `ignored` if the schedule is gone or comes from other code.
     That includes code with other times than `own_times`. Deletes a schedule that is undeclared for 7 days.
     """
-    stored = yield from read_call(queue, name, runs=0)
+    stored = yield from read_call(queue, name, runs=SKIPPED_RUNS)
     if stored.error:
         raise ScriptFault(stored.error)
     info, due_ms, now_ms = stored.info, stored.due_ms, stored.now_ms
@@ -34,17 +35,37 @@ def fire_due(queue: str, name: str, *, is_declared_here: bool, own_times: Schedu
         return "ignored"
     if due_ms is None or due_ms > now_ms:
         return "conflict"
-    latest_ms = latest_due_time(info.when, name, due_ms, now_ms)
-    earlier = takewhile(lambda ms: ms < latest_ms, chain([due_ms], due_times(info.when, name, due_ms)))
+    latest_ms, skipped = latest_due_time(info.when, name, due_ms, now_ms), _skipped_times(info)
+    while latest_ms in skipped and latest_ms > due_ms:
+        latest_ms = latest_due_time(info.when, name, due_ms, latest_ms - 1)
+    if latest_ms in skipped:  # a process of 1.6.0 has made it due again
+        yield from write_call(queue, name, stored.rev, next_due_time(info, now_ms), {})
+        return "conflict"
+    earlier = takewhile(lambda ms: ms < latest_ms, chain([due_ms], run_times(info, due_ms)))
     is_missed = info.when.missed == "skip" and now_ms - latest_ms > to_ms(LATE_AFTER)
     run = NewRun(
         id=run_id(info, str(latest_ms)),
         due_ms=latest_ms,
-        next_due_ms=next(due_times(info.when, name, now_ms), None),
+        next_due_ms=next_due_time(info, now_ms),
         outcome="missed" if is_missed else "enqueued",
         missed=len(list(islice(earlier, MAX_MISSED))),
     )
     return (yield from record_run(info, run))
+
+
+def run_times(info: ScheduleInfo, after_ms: int) -> Iterator[int]:
+    """Yields the due times after `after_ms` that no operator has skipped."""
+    skipped = _skipped_times(info)
+    return (ms for ms in due_times(info.when, info.name, after_ms) if ms not in skipped)
+
+
+def next_due_time(info: ScheduleInfo, after_ms: int) -> int | None:
+    """Returns the first of `run_times`, if there is one."""
+    return next(run_times(info, after_ms), None)
+
+
+def _skipped_times(info: ScheduleInfo) -> set[int]:
+    return {to_unix_ms(run.due_at, "due_at") for run in info.runs if run.outcome == "skipped"}
 
 
 def record_run(info: ScheduleInfo, run: NewRun) -> Plan[str]:

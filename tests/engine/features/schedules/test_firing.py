@@ -322,6 +322,41 @@ def test_skipped_run_stays_skipped_after_a_deploy(timeline: Timeline) -> None:
     assert [timeline.fire(), timeline.fire()] == ["conflict", "enqueued"]
 
 
+@pytest.mark.parametrize("detour", ["pause", "pause with an end", "edit", "deploy", "resume by 1.6.0"])
+def test_skipped_run_does_not_come_back(timeline, detour):
+    define = timeline.declare if detour == "deploy" else timeline.save
+    define()
+    timeline.run(actions.skip_next_run(NAME))
+
+    if detour == "pause":
+        timeline.run(actions.pause_schedule(NAME))
+        timeline.run(actions.resume_schedule(NAME))
+    elif detour == "pause with an end":
+        timeline.run(actions.pause_schedule(NAME, until=START + HOUR / 2))
+    elif detour == "resume by 1.6.0":
+        due_ms = int((START + HOUR).timestamp() * 1000)
+        timeline.send(calls.write_call(timeline.line.name, NAME, timeline.info().rev, due_ms, {}))
+    else:
+        define(replace(HOURLY, cron="0 0-12 * * *"))
+
+    assert [timeline.fire(), timeline.fire()] == ["conflict", "enqueued"]
+    assert [run.due_at for run in timeline.info().runs] == [START + 2 * HOUR, START + HOUR]
+
+
+@pytest.mark.parametrize(("late", "due", "missed", "following"), [(1, 1, 0, 3), (2.5, 1, 0, 3), (3, 3, 1, 4)])
+def test_skipped_run_behind_the_next_one_neither_fires_nor_counts_as_missed(timeline, late, due, missed, following):
+    timeline.save()
+    timeline.run(actions.pause_schedule(NAME, until=START + 1.5 * HOUR))
+    timeline.run(actions.skip_next_run(NAME))
+    timeline.run(actions.resume_schedule(NAME))
+
+    timeline.fire(late * HOUR)
+
+    info = timeline.info()
+    assert (info.runs[0].due_at, info.runs[0].missed) == (START + due * HOUR, missed)
+    assert info.next_run_at == START + following * HOUR
+
+
 def test_last_50_runs_keep_their_results_after_the_jobs_are_trimmed(timeline: Timeline, live_queue: LiveQueue) -> None:
     timeline.save()
     for _ in range(52):

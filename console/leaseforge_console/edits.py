@@ -4,6 +4,7 @@ The form carries a `fingerprint` of the values that it started with, in the hidd
 """
 
 import hashlib
+import re
 from collections.abc import Mapping
 
 Texts = Mapping[str, str]
@@ -47,4 +48,5 @@ def describe_conflict(stored_value: str) -> str:
 
 
 def _hash(text: str) -> str:
-    return hashlib.sha256(" ".join(text.split()).encode(errors="replace")).hexdigest()[:8]
+    """Ignores only what a browser or the form changes in an untouched field: line ends and outer spaces."""
+    return hashlib.sha256(re.sub("\r\n?", "\n", text.strip()).encode(errors="replace")).hexdigest()[:8]

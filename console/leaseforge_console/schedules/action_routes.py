@@ -6,8 +6,8 @@ from typing import Any
 from litestar import Response, get, post
 from litestar.params import FromPath, FromQuery
 
-from leaseforge.features.schedules.actions import get_schedule
-from leaseforge.model.errors import BadInput
+from leaseforge.features.schedules.actions import find_schedule_queue, get_schedule
+from leaseforge.model.errors import BadInput, ScriptFault
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_console import edits, htmx, pauses
@@ -18,7 +18,7 @@ from leaseforge_console.forms import by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.schedules.form import parse_until
-from leaseforge_console.schedules.views import ResumeAllDialog, ScheduleDialog, ScheduleView
+from leaseforge_console.schedules.views import DeleteDialog, ResumeAllDialog, ScheduleDialog, ScheduleView
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import schedules as actions
 
@@ -128,17 +128,17 @@ async def skip_next_run(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str 
 @get("/schedules/{schedule:str}/delete", **confirms(catalog.SCHEDULE_DELETE))
 async def confirm_delete(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Asks before deleting."""
-    view = await _read(ctx, schedule, queue)
-    return await ctx.render_dialog("schedules/confirm_delete.html", ScheduleDialog(view, view.definition_id), _PAGE)
+    return await ctx.render_dialog("schedules/confirm_delete.html", await _read_deletion(ctx, schedule, queue), _PAGE)
 
 
 @post("/schedules/{schedule:str}/delete", **performs(catalog.SCHEDULE_DELETE))
 async def delete_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Deletes a schedule. Its jobs stay. Asks again if someone has edited it since the dialog."""
-    view = await _read(ctx, schedule, queue)
-    if edits.is_outdated(await ctx.read_seen(), view.definition_id):
+    form, page = await ctx.form(), await _read_deletion(ctx, schedule, queue)
+    if edits.is_outdated(form.text("seen"), page.seen):
         question = "Someone changed this schedule in the meantime. Cancel to see it, or confirm again to delete it."
-        return await _ask_again(ctx, "schedules/confirm_delete.html", view, view.definition_id, question)
+        page = replace(page, reason=form.text("reason"), question=question)
+        return await ctx.render_dialog("schedules/confirm_delete.html", page, _PAGE, status=409)
     await actions.delete_schedule(ctx.action, schedule, queue)
     return ctx.redirect(_LIST, f"Deleted {schedule}.")
 
@@ -147,6 +147,15 @@ async def _read(ctx: RequestContext, name: str, queue: str | None) -> ScheduleVi
     view = ScheduleView(await ctx.reader.run(get_schedule(name, queue=queue)))
     ctx.identity.require_queues(view.info.queue)
     return view
+
+
+async def _read_deletion(ctx: RequestContext, name: str, queue: str | None) -> DeleteDialog:
+    queue = await ctx.store.run(find_schedule_queue(name, queue=queue))
+    ctx.identity.require_queues(queue)
+    try:
+        return DeleteDialog(name, queue, (await _read(ctx, name, queue)).definition_id)
+    except ScriptFault:
+        return DeleteDialog(name, queue)
 
 
 async def _read_resume_all(ctx: RequestContext) -> ResumeAllDialog:

@@ -16,7 +16,9 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.context import Ctx, RequestContext
+from leaseforge_console.flash import Flash
 from leaseforge_console.forms import by_field
+from leaseforge_console.job_detail.views import find_blocker
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
@@ -121,7 +123,9 @@ async def _save(ctx: RequestContext, form: ScheduleForm) -> Response[Any]:
     except QueueNotPermitted as error:
         form.errors = {"queue": await ctx.explain_refusal(error)}
         return await ctx.render("schedules/edit.html", form, _PAGE, status=403)
-    return ctx.redirect(HOME + ScheduleView(info).path(), f"Saved {name}.")
+    blocker = find_blocker(await ctx.snapshot(), info.queue, info.job.type)
+    toast = Flash("bad" if blocker else "good", f"Saved {name}. {blocker}".strip())
+    return ctx.redirect(HOME + ScheduleView(info).path(), toast)
 
 
 async def _check_name_is_free(store: Store, name: str) -> None:

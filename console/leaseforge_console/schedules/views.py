@@ -23,6 +23,7 @@ _SPARK_RUNS = 20
 _MAX_RUNS_A_DAY = 24
 _MARK_SPACING_PX = 10
 _MAX_STACK = 4
+UNREADABLE = "unreadable"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +46,7 @@ class ScheduleView:
     @property
     def base_path(self) -> str:
         """The path without the queue."""
-        return f"/schedules/{quote(self.info.name, safe='')}"
+        return _base_path(self.info.name)
 
     def path(self, action: str = "") -> str:
         """The path of its page, or of an action such as `/pause`."""
@@ -113,6 +114,27 @@ class ScheduleDialog:
 
 
 @dataclass(frozen=True, slots=True)
+class DeleteDialog:
+    """The deletion of a schedule, which may be unreadable. `question` is set if someone else has changed it."""
+
+    name: str
+    queue: str
+    seen: str = UNREADABLE
+    reason: str = ""
+    question: str = ""
+
+    @property
+    def path(self) -> str:
+        """The path of the dialog and of its form."""
+        return f"{_base_path(self.name)}/delete?queue={quote(self.queue)}"
+
+    @property
+    def back(self) -> str:
+        """Where Cancel leads. An unreadable schedule has no page."""
+        return "/schedules" if self.seen == UNREADABLE else f"{_base_path(self.name)}?queue={quote(self.queue)}"
+
+
+@dataclass(frozen=True, slots=True)
 class ResumeAllDialog:
     """The schedules that are paused until a time. `question` is set if they have changed since the first dialog."""
 
@@ -131,7 +153,7 @@ class ScheduleList:
     """One page of schedules. A mark is a run of today: its style, percent of the day, and place in its stack."""
 
     rows: Sequence[ScheduleView]
-    unreadable: Sequence[UnreadableSchedule]
+    unreadable: Sequence[tuple[UnreadableSchedule, DeleteDialog]]
     pager: Pager
     queue: str
     queues: Sequence[str]
@@ -158,7 +180,7 @@ def schedule_list(snapshot: Snapshot, page: SchedulePage, queue: str, offset: in
     path = f"/schedules?queue={quote(queue)}" if queue else "/schedules"
     return ScheduleList(
         rows=[schedule_view(snapshot, info) for info in page.schedules],
-        unreadable=page.unreadable,
+        unreadable=[(each, DeleteDialog(each.name, each.queue)) for each in page.unreadable],
         pager=offset_pager(path, offset, PAGE_SIZE, page.total, "schedule"),
         queue=queue,
         queues=[info.name for info in snapshot.queues],
@@ -178,8 +200,13 @@ def _runs_today(info: ScheduleInfo) -> list[tuple[str, datetime]]:
     runs += [("failed", run.due_at) for run in info.runs if run.outcome == "missed"]
     if info.next_run_at:
         runs.append(("failed" if info.late_by else "ahead", info.next_run_at))
-        runs += [("ahead", at) for at in due if at > info.next_run_at]
+        skipped = {run.due_at for run in info.runs if run.outcome == "skipped"}
+        runs += [("ahead", at) for at in due if at > info.next_run_at and at not in skipped]
     return [(style, at) for style, at in runs if local(at).date() == local(info.as_of).date()]
+
+
+def _base_path(name: str) -> str:
+    return f"/schedules/{quote(name, safe='')}"
 
 
 def _percent_of_day(at: datetime) -> float:

@@ -1,9 +1,19 @@
 import re
+from datetime import timedelta
 
-from leaseforge.features.schedules.actions import declare_schedule, get_schedule, list_schedules, save_schedule
+from leaseforge.features.schedules.actions import (
+    declare_schedule,
+    get_schedule,
+    list_schedules,
+    pause_schedule,
+    resume_schedule,
+    save_schedule,
+    skip_next_run,
+)
 from leaseforge.model.schedule import Schedule
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
+from tests.api.support import report_worker
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.support.raw_client import raw_client
 
@@ -169,3 +179,58 @@ async def test_list_names_a_schedule_that_it_cannot_read(operator: Visitor, stor
 
     assert "mail/digest is missing from this list. The server cannot read schedule mail/digest of queue mail" in text
     assert "No schedules" not in text
+
+    delete = f"{PAGE}/delete?queue=mail"
+    assert f'href="{delete}"' in (await operator.get("/console/schedules")).text
+    assert "Deleted mail/digest" in (await operator.submit(delete, delete)).text
+    assert (await store.run(list_schedules())).total == 0
+
+
+async def test_edit_saves_a_change_of_spaces(operator, store):
+    await operator.submit(NEW, **FORM, payload='"a b"')
+
+    await operator.confirm(f"{PAGE}/edit", FORM, payload='"a  b"')
+
+    assert (await store.run(get_schedule(NAME))).job.payload == b'"a  b"'
+
+
+async def test_untouched_lines_keep_the_payload_of_a_colleague(operator, store):
+    await operator.submit(NEW, **FORM, payload="[\r\n  1\r\n]")
+    seen = await operator.seen(f"{PAGE}/edit")
+    await operator.confirm(f"{PAGE}/edit", FORM, payload="[2]")
+
+    await operator.post(f"{PAGE}/edit", FORM, seen=seen, payload="[\r\n  1\r\n]\r\n", cron="0 4 * * *")
+
+    info = await store.run(get_schedule(NAME))
+    assert (info.job.payload, info.when.cron) == (b"[2]", "0 4 * * *")
+
+
+async def test_form_warns_of_an_ignored_time_zone_and_an_unknown_type(operator, store):
+    await report_worker(store, "w1")
+    preview = "/console/schedule-preview?timezone=Europe/Berlin&every="
+
+    assert "An interval ignores the time zone" in await operator.text(f"{preview}1d")
+    assert "time zone" not in await operator.text(f"{preview}15min")
+    assert (
+        "No worker of default knows ecko."
+        in (await operator.submit(NEW, **FORM | {"type": "ecko", "queue": "default"})).text
+    )
+
+
+async def test_list_of_one_queue_offers_no_action_on_all_queues(operator, store):
+    await store.run(save_schedule(NAME, JOB, Schedule(every=60)))
+    await operator.submit("/console/pause-schedules", until="2099-01-01T00:00")
+
+    assert "Pause all… Resume all…" in await operator.text("/console/schedules")
+    assert " all…" not in await operator.text("/console/schedules?queue=mail")
+
+
+async def test_next_runs_leave_out_a_skipped_run(operator, store):
+    first, second, third = (await store.run(save_schedule(NAME, JOB, Schedule("0 3 1 1 *")))).when.next_runs(3)
+    await store.run(pause_schedule(NAME, until=first + timedelta(days=1)))
+    await store.run(skip_next_run(NAME))
+    await store.run(resume_schedule(NAME))
+
+    upcoming = (await operator.text(PAGE)).partition("Next runs")[2].partition("Unfinished job")[0]
+
+    assert [str(at.year) in upcoming for at in (first, second, third)] == [True, False, True]

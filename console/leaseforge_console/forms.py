@@ -48,6 +48,10 @@ class FormData:
             raise BadInput([FieldProblem(name, f"must be {limit:,} at most")])
         return values
 
+    def starting_with(self, prefix: str) -> dict[str, str]:
+        """Returns the fields whose names start with `prefix`, with LF line ends."""
+        return {field: value.replace("\r\n", "\n") for field, value in self._pairs if field.startswith(prefix)}
+
     def epoch(self) -> int | None:
         """Returns the account version that the form was rendered for, if any. Raises BadInput."""
         value = self.text("epoch")

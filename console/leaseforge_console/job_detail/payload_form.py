@@ -4,16 +4,20 @@ import math
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
 from typing import Any, Literal
+from uuid import UUID
 
 import msgspec
 
+from leaseforge.model.text import truncate
 from leaseforge_console.job_detail.json_text import find_json_error, pretty
 from leaseforge_console.payloads import visible
 
 MAX_FIELDS = 40
 MAX_CHOICES = 100
-_PREFIX = "payload."
+PREFIX = "payload."
 _WHOLE = re.compile(r"[+-]?\d{1,30}", re.ASCII)
 _NUMBER = re.compile(r"[+-]?(\d{1,30})(\.\d{1,30})?([eE][+-]?\d{1,3})?", re.ASCII)
 _MAX_REFERENCES = 5
@@ -23,6 +27,15 @@ _KINDS: Mapping[str, Literal["text", "integer", "number", "boolean"]] = {
     "number": "number",
     "boolean": "boolean",
 }
+_FORMATS: Mapping[str, tuple[type, str]] = {
+    "date": (date, "a date, as in 2027-03-14"),
+    "date-time": (datetime, "a date and time, as in 2027-03-14T09:30:00Z"),
+    "time": (time, "a time, as in 09:30:00Z"),
+    "duration": (timedelta, "a duration, as in PT90S"),
+    "uuid": (UUID, "a UUID"),
+    "decimal": (Decimal, "a number, as in 12.50"),
+}
+"""The formats of strings that the form checks."""
 
 Kind = Literal["text", "integer", "number", "boolean", "choice", "json"]
 
@@ -45,6 +58,7 @@ class Field:
     high: float | None = None
     shortest: int | None = None
     longest: int | None = None
+    format: str = ""
     value: str = ""
     problem: str = ""
 
@@ -89,14 +103,14 @@ def payload_form(job_type: str, published: bytes | None) -> PayloadForm | None:
     if not isinstance(members, dict) or not 0 < len(members) <= MAX_FIELDS or not isinstance(required, list):
         return None
     fields = (
-        _field(number, name, _resolved(member, defs), is_required=name in required)
+        _field(number, name, _resolved(member, defs), defs, is_required=name in required)
         for number, (name, member) in enumerate(members.items())
     )
     return PayloadForm(job_type, tuple(fields))
 
 
 def payload_of(form: PayloadForm, texts: Mapping[str, str]) -> tuple[str, dict[str, str]]:
-    """Returns the payload as JSON, and the errors by input name."""
+    """Returns the payload as JSON, and the errors by input name. Invalid input is in the payload as a string."""
     parts: list[str] = []
     problems: dict[str, str] = {}
     for field in form.fields:
@@ -107,9 +121,14 @@ def payload_of(form: PayloadForm, texts: Mapping[str, str]) -> tuple[str, dict[s
             continue
         written, problem = _encode(field, text)
         if problem:
-            problems[field.input_name] = problem
+            problems[field.input_name], written = problem, _json(text)
         parts.append(f"{_json(field.name)}:{written}")
-    return ("" if problems else pretty("{" + ",".join(parts) + "}")), problems
+    return pretty("{" + ",".join(parts) + "}"), problems
+
+
+def payload_of_texts(texts: Mapping[str, str]) -> str:
+    """Returns the input of a form whose schema is gone, with each value as a string."""
+    return pretty(_json({name.removeprefix(PREFIX): text for name, text in texts.items() if text.strip()}))
 
 
 def texts_of(form: PayloadForm, payload: str) -> dict[str, str] | None:
@@ -131,8 +150,8 @@ def texts_of(form: PayloadForm, payload: str) -> dict[str, str] | None:
     return texts
 
 
-def _field(number: int, name: str, member: Mapping[str, Any], *, is_required: bool) -> Field:
-    field = Field(name, f"{_PREFIX}{name}", f"payload-{number}", "json", is_required, "")
+def _field(number: int, name: str, member: Mapping[str, Any], defs: Mapping[str, Any], *, is_required: bool) -> Field:
+    field = Field(name, f"{PREFIX}{name}", f"payload-{number}", "json", is_required, "")
     choices = member.get("enum")
     if isinstance(choices, list) and 0 < len(choices) <= MAX_CHOICES:
         field = replace(field, kind="choice", choices=tuple(_json(choice) for choice in choices))
@@ -144,16 +163,19 @@ def _field(number: int, name: str, member: Mapping[str, Any], *, is_required: bo
             high=_bound(member.get("maximum")),
             shortest=_size(member.get("minLength")),
             longest=_size(member.get("maxLength")),
+            format=str(member.get("format", "")) if kind == "text" else "",
         )
-    return replace(field, hint=" ".join(_hints(field, member)))
+    return replace(field, hint=" ".join(_hints(field, member, defs)))
 
 
-def _hints(field: Field, member: Mapping[str, Any]) -> Iterator[str]:
+def _hints(field: Field, member: Mapping[str, Any], defs: Mapping[str, Any]) -> Iterator[str]:
     if isinstance(description := member.get("description"), str) and description.strip():
         yield description.strip()[:300].rstrip(".") + "."
     if field.kind == "json":
-        yield "As JSON."
-    if isinstance(format_ := member.get("format"), str):
+        yield f"As JSON{_name_members(member, defs)}."
+    if field.format in _FORMATS and field.format != "date":  # a date input shows the user's own format
+        yield f"Enter {_FORMATS[field.format][1]}."
+    elif isinstance(format_ := member.get("format"), str):
         yield f"A {format_[:30]}."
     if isinstance(given := member.get("examples"), list) and given:
         yield f"As in {_plain(given[0])}."
@@ -163,9 +185,29 @@ def _hints(field: Field, member: Mapping[str, Any]) -> Iterator[str]:
         yield "May be empty."
 
 
+def _name_members(member: Mapping[str, Any], defs: Mapping[str, Any]) -> str:
+    """Names the members of an object, or of the objects in a list. Returns '' for other values."""
+    is_list = member.get("type") == "array"
+    members = (_resolved(member.get("items"), defs) if is_list else member).get("properties")
+    if not isinstance(members, dict) or not members:
+        return ""
+    return f": {'a list of objects' if is_list else 'an object'} with {truncate(', '.join(members), 300)}"
+
+
+def _has_format(text: str, format: str) -> bool:
+    try:
+        msgspec.convert(text, _FORMATS[format][0])
+    except msgspec.ValidationError:
+        return False
+    return True
+
+
 def _encode(field: Field, text: str) -> tuple[str, str]:
     """Returns the input as JSON, and an error message."""
     match field.kind:
+        case "text" if field.format in _FORMATS:
+            is_valid = _has_format(text.strip(), field.format)
+            return _json(text.strip()), "" if is_valid else f"must be {_FORMATS[field.format][1]}"
         case "text":
             if field.longest is not None and len(text) > field.longest:
                 return "", f"must be {field.longest:,} characters at most"

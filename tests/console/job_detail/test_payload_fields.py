@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import dataclass
+from datetime import date, datetime
 from enum import Enum
 from typing import Annotated, Any, Literal, TypedDict
 
@@ -9,6 +10,7 @@ import msgspec
 import pytest
 
 from leaseforge.features.workers.task_info import publish_payload_schemas
+from leaseforge.model.payloads import json_schema
 from leaseforge.store.async_store import Store
 from leaseforge_console.job_detail.payload_form import MAX_FIELDS, PayloadForm, payload_form, payload_of, texts_of
 from tests.console.browsing import Visitor, hidden_fields, words
@@ -162,7 +164,7 @@ def test_an_error_names_its_field(field: str, text: str, told: str) -> None:
 
     payload, problems = payload_of(form, sent(number="1", email="a@b") | sent(**{field: text}))
 
-    assert payload == ""
+    assert json.loads(payload).get(field, "") == text
     assert list(problems) == [f"payload.{field}"]
     assert problems[f"payload.{field}"].startswith(told)
 
@@ -223,7 +225,7 @@ async def test_fields_and_json_lead_to_each_other_and_lose_nothing(operator: Vis
 
     assert re_value(fields, "payload.number") == "5"
     assert re_value(fields, "payload.email") == "a@b.c"
-    assert "Some fields were invalid" in words(as_json)
+    assert '{ "number": 6 }' in words(as_json)
     assert "No worker has published" in words(unknown.text)
     assert "does not fit the form" in words(odd.text)
     assert "&#34;more&#34;: 1" in odd.text
@@ -238,6 +240,48 @@ async def test_another_type_than_the_fields_are_of_is_asked_about(operator: Visi
     assert answer.status_code == 409
     assert "The type or its fields have changed" in words(answer.text)
     assert "&#34;number&#34;: 1" in answer.text
+
+
+@pytest.mark.parametrize("step", ["json", "example"])
+async def test_invalid_input_survives_a_change_of_the_editor(operator, store, step):
+    await declared(store)
+
+    answer = await operator.submit(f"{PATH}?type=order", type="order", step=step, **sent(share="1,5", is_gift="true"))
+
+    assert '{ "share": "1,5", "is_gift": true }' in words(answer.text)
+
+
+@pytest.mark.parametrize("schema", [b"{}", b'{"properties": {"number": {"type": "integer"}}}'])
+async def test_input_survives_a_deploy_that_removes_its_field(operator, store, schema):
+    await declared(store)
+    form = hidden_fields((await operator.get(f"{PATH}?type=order")).text, PATH) | {"queue": "mail", "type": "order"}
+    await store.run(publish_payload_schemas({"order": schema}))
+
+    answer = await operator.post(PATH, form | sent(number="1", email="a@b"))
+
+    assert answer.status_code == 409
+    assert '"email": "a@b"' in words(answer.text)
+
+
+class Invoice(msgspec.Struct):
+    day: date
+    sent_at: datetime | None = None
+    customer: Plain | None = None
+    contacts: list[Plain] = []
+
+
+async def test_dates_are_checked_and_nested_members_are_named(operator, store):
+    await store.run(publish_payload_schemas({"invoice": json_schema(Invoice)}))
+    page, names = f"{PATH}?type=invoice", {"queue": "mail", "type": "invoice"}
+
+    wrong = await operator.submit(page, **names, **sent(day="14.03.2027", sent_at="noon"))
+    right = await operator.submit(page, **names, **sent(day=" 2027-03-14", sent_at="2027-03-14T09:30:00Z"))
+
+    assert wrong.status_code == 422
+    assert 'type="date"' in wrong.text
+    for text in ("must be a date, as in", "must be a date and time", "an object with name", "objects with name"):
+        assert text in words(wrong.text)
+    assert '"day": "2027-03-14"' in words(right.text)
 
 
 async def test_hostile_forms_stay_text(operator: Visitor, store: Store) -> None:

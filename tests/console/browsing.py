@@ -69,6 +69,10 @@ class Visitor:
         answer = await self.post(action, hidden_fields((await self.get(page)).text, action) | fields)
         return await self.get(answer.headers["location"]) if answer.is_redirect else answer
 
+    async def act(self, path: str, *, htmx: bool = False, **fields: str) -> httpx.Response:
+        """Like `post`, with the hidden fields that the dialog at this address has now. Stays on the current page."""
+        return await self.post(path, hidden_fields((await self.client.get(path)).text, path) | fields, htmx=htmx)
+
     def _headers(self, *, htmx: bool) -> dict[str, str]:
         here = f"http://127.0.0.1{self.page}"
         return {"referer": here} | ({"hx-request": "true", "hx-current-url": here} if htmx else {})

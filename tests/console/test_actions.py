@@ -34,7 +34,7 @@ async def test_with_htmx_the_page_on_screen_is_refreshed_and_another_one_opened(
 
     stay = await operator.confirm("/console/queues/mail/pause", htmx=True)
     await operator.get(f"/console/jobs/{job_id}")
-    leave = await operator.post(f"/console/jobs/{job_id}/delete", htmx=True)
+    leave = await operator.act(f"/console/jobs/{job_id}/delete", htmx=True)
 
     assert (stay.status_code, stay.headers["location"]) == (303, "/console/queues")
     assert (leave.status_code, leave.headers["hx-redirect"]) == (200, "/console/jobs?q=queue:mail+state:dead")
@@ -74,7 +74,7 @@ async def test_a_job_whose_unique_key_another_holds_stays_dead(operator: Visitor
     holder = await claim_job(store, unique_key="invoice 17")
     await operator.get(f"/console/jobs/{job_id}")
 
-    answer = await operator.post(f"/console/jobs/{job_id}/retry", operation="rev-1")
+    answer = await operator.act(f"/console/jobs/{job_id}/retry")
 
     assert answer.status_code == 409
     assert "Another job has the same unique key" in words(answer.text)
@@ -86,7 +86,7 @@ async def test_deleting_shows_the_job_first_and_leads_to_its_queue(operator: Vis
     job_id = await kill_job(store)
     assert f"{job_id} Queue default" in words((await operator.get(f"/console/jobs/{job_id}/delete")).text)
 
-    answer = await operator.post(f"/console/jobs/{job_id}/delete")
+    answer = await operator.act(f"/console/jobs/{job_id}/delete")
 
     assert answer.headers["location"] == "/console/jobs?q=queue:default+state:dead"
     assert f"/jobs/{job_id}/restore" in (await operator.get(f"/console/jobs/{job_id}")).text

@@ -174,9 +174,9 @@ async def test_the_stream_of_a_job_that_is_gone_says_so_and_ends(
     await stream.wait_for("event: beat")
 
     await operator.get(f"/console/jobs/{job_id}")
-    await operator.post(f"/console/jobs/{job_id}/delete")
+    await operator.act(f"/console/jobs/{job_id}/delete")
     await stream.wait_for("/restore")
-    await operator.post(f"/console/jobs/{job_id}/delete", state="deleted")
+    await operator.act(f"/console/jobs/{job_id}/delete")
 
     await stream.wait_for("event: gone")
     await stream.close()

@@ -234,7 +234,7 @@ async def installation(store: Store, app: Litestar, redis_url: str) -> Installat
             at.take_forms(page, (await visitor.get(page)).text)
             form = at.forms[template]
             assert (await visitor.post(form.action, form.fields | fields)).status_code < 400, form
-        assert (await visitor.post(f"/console/jobs/{deleted.id}/delete")).status_code == 303
+        assert (await visitor.act(f"/console/jobs/{deleted.id}/delete")).status_code == 303
         settings = "/console/queues/ready/settings"
         for page in (f"{settings}/review?max_running=7&seen={await visitor.seen(settings)}", *UNLINKED):
             answer = await visitor.get(page)

@@ -26,6 +26,7 @@ from leaseforge_console.job_detail.action_routes import (
     describe_state,
     list_or,
     read_mark,
+    redirect_after_action,
     refuse_if_changed,
     render_unavailable,
     run_action,
@@ -129,7 +130,7 @@ async def _move(ctx: RequestContext, job: Job, change: BulkChange, wakeup: Wakeu
         await bulk.run_operation(ctx.action, operation_id, wakeup=wakeup)
         operation = await wait_for_operation(ctx.store, operation_id, BulkState.RUNNING)
     if operation.counts.done:
-        return ctx.redirect(back, f"Job moved to {change.to_queue}.")
+        return redirect_after_action(ctx, job.id, f"Job moved to {change.to_queue}.")
     if operation.state is BulkState.DONE:
         return ctx.refuse(back, "The job no longer waits, or it has received a signal. Nothing was changed.")
     if not operation.run:

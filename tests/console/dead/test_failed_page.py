@@ -40,7 +40,7 @@ async def test_retry_of_the_last_job_of_an_error_leads_back_to_all_errors(operat
     assert live_regions((await operator.get(link)).text)["states"] == "Dead 2"
 
     async def retry(job_id: str) -> Response:
-        return await operator.get((await operator.post(f"/console/jobs/{job_id}/retry")).headers["location"])
+        return await operator.get((await operator.act(f"/console/jobs/{job_id}/retry")).headers["location"])
 
     assert last in (await retry(first)).text
     assert (await retry(last)).headers["location"] == FAILED

@@ -108,6 +108,27 @@ async def test_an_action_sent_twice_is_done_once_with_its_reason(
     assert [(row.entry.action, row.entry.reason) for row in rows if row.entry] == [(f"job.{verb}", "ticket 17")] * 2
 
 
+@pytest.mark.parametrize(("make", "verb"), [*(case[:2] for case in OFFERED), (running, "restart")])
+async def test_a_form_without_a_mark_changes_nothing(operator, store, make, verb):
+    job_id = await make(store)
+    before = await store.run(get_job(job_id))
+
+    answer = await operator.post(f"/console/jobs/{job_id}/{verb}", await offered(operator, job_id, verb), mark="")
+
+    assert answer.status_code == 409
+    assert await store.run(get_job(job_id)) == before
+
+
+async def test_toast_links_to_a_job_that_has_left_the_list(operator, store):
+    job_id = await scheduled(store)
+    await operator.get("/console/jobs?q=state:scheduled")
+
+    answer = await operator.act(f"/console/jobs/{job_id}/promote")
+
+    assert answer.headers["location"] == "/console/jobs?q=state:scheduled"
+    assert f'/console/jobs/{job_id}">Open job' in (await operator.get(answer.headers["location"])).text
+
+
 async def test_a_running_job_is_asked_to_stop_and_says_so(operator: Visitor, store: Store) -> None:
     claimed = await claim_job(store, "mail")
     asks = words((await operator.get(f"/console/jobs/{claimed.id}/cancel")).text)

@@ -3,10 +3,11 @@
 import math
 import time
 import uuid
+from functools import partial
 
 from leaseforge.client.acknowledged import AcknowledgedJobs
 from leaseforge.client.plans import check_timeout
-from leaseforge.client.results import FIRST_PAUSE_S, LONGEST_PAUSE_S
+from leaseforge.client.results import FIRST_PAUSE_S, LONGEST_PAUSE_S, retry_until
 from leaseforge.features.bulk import actions
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
 from leaseforge.model.errors import BadInput, FieldProblem
@@ -51,7 +52,7 @@ def wait(operation: BulkOperation | str, timeout: Seconds | None) -> Plan[BulkOp
     timeout_s = math.inf if timeout is None else check_timeout(timeout)
     deadline, pause_s = time.monotonic() + timeout_s, FIRST_PAUSE_S
     while True:
-        current = yield from read(operation)
+        current = yield from retry_until(deadline, partial(read, operation))
         if current.state not in (BulkState.COLLECTING, BulkState.RUNNING):
             return current
         remaining_s = deadline - time.monotonic()

@@ -1,15 +1,31 @@
 """Waiting for a job: result, wait and watch."""
 
+import asyncio
 from dataclasses import dataclass
 from typing import Any
+from uuid import uuid4
 
 import pytest
 
-from leaseforge import BadInput, Context, JobFailed, JobNotFound, JobRef, task
+from leaseforge import (
+    AsyncClient,
+    BadInput,
+    Client,
+    Context,
+    JobFailed,
+    JobNotFound,
+    JobRef,
+    StoreAccessDenied,
+    StoreUnavailable,
+    task,
+)
 from leaseforge.client.results import JobPoller, wait_for_end
 from leaseforge.core.transitions.worker import Outcome, progress_call
 from leaseforge.store.call import Watch
+from tests.engine.client.conftest import Either
+from tests.support import eventually
 from tests.support.live_queue import LiveQueue
+from tests.support.proxy import proxied
 
 
 @dataclass
@@ -103,3 +119,31 @@ def test_pauses_between_reads_double_up_to_a_second(live_queue: LiveQueue) -> No
     steps = [next(plan), *(plan.send(job) for _ in range(6))]
 
     assert [step.seconds for step in steps if isinstance(step, Watch)] == [0.05, 0.1, 0.2, 0.4, 0.8, 1, 1]
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+async def test_result_waits_through_an_outage_that_is_longer_than_the_clients_timeout(kind, live_queue):
+    job = JobRef(live_queue.add(), live_queue.name, True)
+    with proxied(live_queue.url) as (proxy, url):
+        proxy.refuse, client = True, kind(url, timeout=0)
+        waiting = asyncio.create_task(Either(client).result(job, timeout=60))
+        await eventually(lambda: proxy.connections > 2 or waiting.done())
+
+        live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, result=b"7")
+        proxy.refuse = False
+
+        try:
+            assert await waiting == 7
+        finally:
+            await client.aclose() if kind is AsyncClient else client.close()
+
+
+@pytest.mark.parametrize(
+    ("error", "timeout"), [(StoreUnavailable, None), (StoreUnavailable, 0), (StoreAccessDenied, 60)]
+)
+def test_wait_raises_an_error_of_redis_if_it_has_no_time_left_or_waiting_cannot_help(error, timeout):
+    plan = wait_for_end(JobRef(str(uuid4()), "line", True), timeout)
+    next(plan)
+
+    with pytest.raises(error):
+        plan.throw(error("no"))

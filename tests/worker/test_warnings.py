@@ -16,7 +16,6 @@ from structlog.testing import capture_logs
 import leaseforge
 from leaseforge import Client, Continue, PermanentFailure, Retry, Steps, Worker, carry, current_context, task
 from leaseforge import Retry as TryLater
-from leaseforge.client import url
 from leaseforge.client.default import redirect_to
 from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.model import carried, limits, mistakes
@@ -674,25 +673,3 @@ async def test_worker_warns_if_its_retry_delay_is_cut(redis_url, caplog, delay_s
         await eventually(lambda: worker.is_claiming)
 
     assert caplog.text.count("Raise LEASEFORGE_MAX_RETRY_DELAY") == warnings
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("configured", "variable", "warnings"),
-    [
-        ("rediss://shop", "", 1),
-        ("redis://localhost:6379/1", "", 1),
-        ("redis://localhost:6380/0", "", 1),
-        ("rediss://shop", "rediss://jobs", 0),
-        ("redis://localhost:6379/0", "", 0),
-        ("redis://LOCALHOST", "", 0),
-        ("redis://[::1]/0?protocol=2", "", 0),
-    ],
-)
-def test_configured_url_that_a_worker_ignores_warns(monkeypatch, caplog, configured, variable, warnings):
-    monkeypatch.setattr(url, "configured_url", configured)
-    monkeypatch.setenv("LEASEFORGE_REDIS_URL", variable)
-
-    url.warn_if_ignored(variable or "redis://127.0.0.1:6379/0")
-
-    assert caplog.text.count("ignores configure(url=...)") == warnings

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from leaseforge.features.embedded.server import EmbeddedServer
 from leaseforge.model.config import EngineSettings, read_settings
-from leaseforge.model.mistakes import warn_once
+from leaseforge.model.errors import FieldProblem, SettingsError
 from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.model.setting_names import warn_of_misspelled_settings
 
@@ -32,10 +32,23 @@ def has_dev_redis() -> bool:
     return os.path.isdir(DEV_REDIS_FOLDER)  # noqa: PTH112 -- `Path.is_dir` would raise for another user's folder
 
 
-def warn_if_ignored(worker_url: str) -> None:
-    """Warns if only `configure` names a Redis, because `leaseforge worker` then uses another one."""
-    if configured_url and not has_url_variable() and not parse_redis_url(worker_url).has_database_of(configured_url):
-        warn_once("The worker ignores configure(url=...), and uses the default Redis. Set LEASEFORGE_REDIS_URL")
+def choose_worker_url(environment_url: str) -> str:
+    """Returns the Redis of `leaseforge worker`, after it has imported its tasks.
+
+    Raises SettingsError if the environment and `configure` name different databases. Their credentials may differ.
+    """
+    if not configured_url:
+        return environment_url
+    if not has_url_variable():
+        return configured_url
+    address = parse_redis_url(environment_url)
+    if not address.has_database_of(configured_url):
+        problem = (
+            f"the worker would use {address}, but your code sends jobs to {parse_redis_url(configured_url)}. "
+            "Set this variable to that Redis, or remove the URL from configure(url=...) or Django's TASKS"
+        )
+        raise SettingsError([FieldProblem("LEASEFORGE_REDIS_URL", problem)])
+    return environment_url
 
 
 def find_redis_url() -> str:

@@ -125,3 +125,33 @@ def test_own_task_wins_over_the_demo_task_of_its_name(worker: Start, sync_store:
 
     eventually_sync(lambda: all(sync_store.run(get_job(id)).state is JobState.COMPLETED for id in ids))
     assert [sync_store.run(get_job(id)).result for id in ids] == [b'"hello ada"', b'{"name":"ada"}']
+
+
+CONFIGURING_TASKS = """
+import os
+import leaseforge
+
+leaseforge.configure(url=os.environ["SHOP_REDIS"])
+
+@leaseforge.task
+def crash() -> None:
+    os._exit(42)
+"""
+
+
+def test_worker_and_its_parent_use_the_redis_that_the_tasks_configure(worker, tmp_path, redis_url, sync_store):
+    (tmp_path / "project" / "shop.py").write_text(CONFIGURING_TASKS)
+    sync_store.run(enqueue_job(new_job("crash")))
+
+    worker("shop", "--max-jobs", "100", LEASEFORGE_REDIS_URL=None, SHOP_REDIS=redis_url)
+
+    eventually_sync(lambda: 42 in [info.exit_status for info in sync_store.run(list_workers()).items], within_s=90)
+
+
+def test_worker_does_not_start_if_its_tasks_configure_another_redis(worker, tmp_path):
+    (tmp_path / "project" / "shop.py").write_text(CONFIGURING_TASKS)
+
+    refused = worker("shop", SHOP_REDIS=f"unix://{tmp_path}/other.sock")
+
+    assert refused.wait(within_s=90) == ExitCode.SETTINGS
+    assert "your code sends jobs to" in refused.output()

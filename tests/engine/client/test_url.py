@@ -5,7 +5,9 @@ from pathlib import Path
 import pytest
 
 from leaseforge import AsyncClient, BadInput, Client
+from leaseforge.client import url
 from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.model.errors import SettingsError
 from leaseforge.model.redis_url import parse_redis_url
 
 
@@ -35,3 +37,31 @@ def test_each_source_of_the_url_overrides_the_one_before(
 def test_an_empty_url_is_an_error() -> None:
     with pytest.raises(BadInput):
         Client("")
+
+
+@pytest.mark.parametrize(
+    ("configured", "variable", "chosen"),
+    [
+        (None, "", "redis://default"),
+        (None, "rediss://jobs", "rediss://jobs"),
+        ("rediss://shop", "", "rediss://shop"),
+        ("rediss://producer:a@jobs", "rediss://worker:b@jobs", "rediss://worker:b@jobs"),
+        ("redis://LOCALHOST", "redis://[::1]:6379/0?protocol=2", "redis://[::1]:6379/0?protocol=2"),
+    ],
+)
+def test_worker_uses_the_redis_that_its_tasks_configure(monkeypatch, configured, variable, chosen):
+    monkeypatch.setattr(url, "configured_url", configured)
+    monkeypatch.setenv("LEASEFORGE_REDIS_URL", variable)
+
+    assert url.choose_worker_url(variable or "redis://default") == chosen
+
+
+@pytest.mark.parametrize("configured", ["rediss://:hunter2@shop", "rediss://jobs:6380", "rediss://jobs/1"])
+def test_worker_refuses_two_different_databases(monkeypatch, configured):
+    monkeypatch.setattr(url, "configured_url", configured)
+    monkeypatch.setenv("LEASEFORGE_REDIS_URL", "rediss://:hunter2@jobs")
+
+    with pytest.raises(SettingsError, match=r"would use .* jobs:6379/0, but your code sends jobs to") as refused:
+        url.choose_worker_url("rediss://:hunter2@jobs")
+
+    assert "hunter2" not in str(refused.value)

@@ -30,7 +30,7 @@ os.write(lives, b".")
 life = os.lseek(lives, 0, os.SEEK_CUR)
 
 def began():
-    parent.sendall(b".")
+    parent.sendall(b"\\n")
 
 def serve_forever():
     began()

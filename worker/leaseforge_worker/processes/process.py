@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from leaseforge.features.workers.crashes import MAX_LOG_BYTES
+from leaseforge.model.redis_url import Secret
 from leaseforge.model.retry_delays import RetryDelays
 from leaseforge_worker.loops.watchdog import BLOCKED_S
 from leaseforge_worker.processes.parent_link import BLOCKED, RECYCLING, WORKING
@@ -50,6 +51,8 @@ class ProcessExit:
     """True if it claimed jobs before it ended."""
     lifetime_s: float
     last_log: str = ""
+    redis_url: str = ""
+    """The Redis that it used. Its tasks can choose one, and the parent does not import them."""
 
     @property
     def description(self) -> str:
@@ -95,6 +98,7 @@ class WorkerProcess:
         self.silent_s = 0.0
         """Time since its last heartbeat. The caller counts it up."""
         self._is_blocked = False
+        self._redis_url = ""
         self._command = command
         self._environment = environment
         self._has_own_session = has_own_session
@@ -164,8 +168,8 @@ class WorkerProcess:
             listening.cancel()
             writer.close()
         status = code if code >= 0 else 128 - code
-        last_log = self._log_tail.decode(errors="replace")
-        return ProcessExit(self._process.pid, status, self.has_started, time.monotonic() - started_at, last_log)
+        lifetime_s, last_log = time.monotonic() - started_at, self._log_tail.decode(errors="replace")
+        return ProcessExit(self._process.pid, status, self.has_started, lifetime_s, last_log, self._redis_url)
 
     def send_predecessor(self, report: bytes) -> None:
         """Passes on a report of the process that this one replaces. Each later start gets the last report."""
@@ -223,8 +227,8 @@ class WorkerProcess:
         """Waits for the start, then reads heartbeats and reports, and keeps the end of the child's log."""
         tail = self._log_tail
         with suppress(OSError):
-            if await reader.read(1):
-                self.has_started = True
+            if start := await reader.readline():
+                self.has_started, self._redis_url = True, Secret(start.decode().strip())
                 self._on_started()
             while chunk := await reader.read(65_536):
                 self.silent_s = 0.0

@@ -18,7 +18,6 @@ from tests.support.live_queue import LiveQueue, replies_lost
 
 UNIT_MS = 400_000
 """The time for one unit. It is far longer than a run, so only `pass_time` counts."""
-MAX_DEBT = 3_600_000 // UNIT_MS
 BURST = 6
 KEYS = "abc"
 
@@ -62,7 +61,7 @@ class Scenario:
     def enqueue(self):
         choice = self.random.choice
         for _ in range(3):
-            fields = {"key": choice(KEYS), "ordered": self.random.random() < 0.8, "cost": choice([1, 1, 2, 5, 1000])}
+            fields = {"key": choice(KEYS), "ordered": self.random.random() < 0.8, "cost": choice([1, 1, 2, 5, 20])}
             job = self.queue.add(**fields, key_limit=1, priority=choice([0, 1]), delay_ms=choice([0, 0, 0, UNIT_MS]))
             self.jobs[job] = fields
 
@@ -76,9 +75,9 @@ class Scenario:
             self.started.add(claim.id)
             job = self.jobs[claim.id]
             if self.tokens is not None:
-                self.tokens = max(self.tokens - job["cost"], 1 - MAX_DEBT)
+                self.tokens -= job["cost"]
             if self.key_waits is not None:
-                self.key_waits[job["key"]] = min(job["cost"], MAX_DEBT)
+                self.key_waits[job["key"]] = job["cost"]
         if not claimed:
             assert not [job for job, state in self.states.items() if state in ("ready", "held") and self.may_start(job)]
 
@@ -93,7 +92,7 @@ class Scenario:
         self.queue.sweep()
 
     def pass_time(self):
-        units = self.random.randint(1, MAX_DEBT)
+        units = self.random.randint(1, 9)
         self.queue.make_due(*self.random.sample(list(self.jobs), 3))
         self.queue.age_key_rates(units * UNIT_MS)
         if self.tokens is not None:
@@ -105,9 +104,11 @@ class Scenario:
     def change_limits(self):
         rate, key_rate = (self.random.choice([None, 1000 / UNIT_MS]) for _ in range(2))
         limits = {"rate": rate, "burst": rate and BURST, "key_rate": key_rate, "key_limit": self.random.randint(1, 3)}
-        self.queue.age_key_rates(UNIT_MS)  # a new rate forgives all but one unit
+        if self.key_waits is None:
+            self.queue.age_key_rates(UNIT_MS)  # a key still waits for one unit of an earlier rate
         self.queue.run(queue_actions.configure_queue(self.queue.name, limits))
-        self.tokens, self.key_waits = rate and BURST, key_rate and dict.fromkeys(KEYS, 0)
+        self.tokens = rate and (BURST if self.tokens is None else self.tokens)
+        self.key_waits = key_rate and (self.key_waits or dict.fromkeys(KEYS, 0))
 
     def pause_or_resume(self):
         if self.paused:

@@ -621,19 +621,6 @@ def test_worker_logs_each_name_that_it_does_not_carry_once(client, monkeypatch):
 # Values that are cut or ignored
 
 
-@pytest.mark.parametrize("limit", ["rate", "key_rate"])
-@pytest.mark.parametrize(("cost", "warnings"), [(1600, 1), (416, 0)])
-def test_job_whose_debt_is_cut_warns(client, limit, cost, warnings):
-    upload = task(name="upload", key="channel", cost=cost)(lambda: None)
-    client.set_limits("default", **{limit: 10_000 / 86_400})
-    job = upload.enqueue()
-
-    with capture_logs() as logs:
-        Worker([upload]).run_until_idle()
-
-    assert ["a cost of 416" in each for each in (*log_of(client, job), *advice_in(logs))] == [True] * 2 * warnings
-
-
 @pytest.mark.parametrize(
     ("value", "advice"),
     [

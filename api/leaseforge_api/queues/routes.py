@@ -24,6 +24,7 @@ from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageResponse
 from leaseforge_api.queues.schemas import (
     ConfigureRequest,
+    ForgiveResponse,
     PurgeRequest,
     PurgeResponse,
     Queue,
@@ -37,7 +38,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
-from leaseforge_control.actions.queues import configure_queue, pause_queue, purge_queue, resume_queue
+from leaseforge_control.actions.queues import configure_queue, forgive_debt, pause_queue, purge_queue, resume_queue
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.masking import has_secret
 
@@ -109,6 +110,14 @@ async def resume(name: FromPath[str], context: ActionCtx, data: JSONBody[QueueAc
     return await _changed(context, name, key=_key_of(data))
 
 
+@post("/{name:str}/forgive", summary="Forgive a debt", **performs(catalog.QUEUE_FORGIVE))
+async def forgive(
+    name: FromPath[str], context: ActionCtx, data: JSONBody[QueueAction | None] = None
+) -> ForgiveResponse:
+    """Ends the wait that a job's cost has caused for the queue, or for one key. The rate stays."""
+    return ForgiveResponse(await forgive_debt(context, name, _key_of(data)))
+
+
 @post("/{name:str}/purge", summary="Purge a queue", **performs(catalog.QUEUE_PURGE))
 async def purge(
     name: FromPath[str], store: StoreDep, context: ActionCtx, data: JSONBody[PurgeRequest | None] = None
@@ -148,6 +157,6 @@ async def _shown(store: Store, name: str) -> Queue:
 
 queues_router = Router(
     "/queues",
-    route_handlers=[index, show, jobs, composition, held_keys, configure, pause, resume, purge],
+    route_handlers=[index, show, jobs, composition, held_keys, configure, pause, resume, forgive, purge],
     tags=["queues"],
 )

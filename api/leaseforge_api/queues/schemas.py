@@ -64,7 +64,7 @@ class PausedKeyResponse(Struct, frozen=True):
 
 
 class DebtResponse(Struct, frozen=True):
-    """No job starts for `seconds`, because the rate has not yet covered a job's cost. Set the rate again to forgive it.
+    """No job starts for `seconds`, because the rate has not yet covered a job's cost.
 
     The other fields are null if a worker before 1.2 started that job.
     """
@@ -73,6 +73,12 @@ class DebtResponse(Struct, frozen=True):
     job_id: str | None
     type: str | None
     cost: int | None
+
+
+class ForgiveResponse(Struct, frozen=True):
+    """`forgiven` is false if there was no debt."""
+
+    forgiven: bool
 
 
 class Queue(Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""Dialogs and forms that pause, resume, purge and configure a queue."""
+"""Dialogs and forms that pause, resume, purge and configure a queue, and forgive its debts."""
 
 import hmac
 from collections.abc import Sequence
@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 from litestar import Response, get, post
 from litestar.params import FromPath
 
+from leaseforge.core.queries.held_keys import held_keys_call
 from leaseforge.core.queries.queues import QueueInfo, get_queue, read_each
 from leaseforge.features.search.composition import composition_call, job_types_call
 from leaseforge.model.errors import BadInput, FieldProblem
@@ -26,6 +27,7 @@ from leaseforge_console.forms import FormData, FromForm, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.queues import settings
+from leaseforge_console.queues.views import is_key_in_debt
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import queues as actions
 
@@ -92,6 +94,27 @@ async def resume_queue(ctx: Ctx, queue: FromPath[str]) -> Response[Any]:
         return await _render_resume(ctx, info, key, question)
     is_new, name = await actions.resume_queue(ctx.action, queue, key), _name_of(queue, key)
     return ctx.redirect(_return_path(ctx, queue), f"Resumed {name}." if is_new else f"{name} was not paused.")
+
+
+@get("/queues/{queue:str}/forgive", **confirms(catalog.QUEUE_FORGIVE))
+async def confirm_forgive(ctx: Ctx, queue: FromPath[str]) -> Response[str]:
+    """Shows how long the debt of the queue or of its `key` would last."""
+    info, key = await ctx.store.run(get_queue(queue)), ctx.request.query_params.get("key") or None
+    wait_s = info.rate_wait_s if info.is_in_debt else 0
+    if key is not None:
+        held = await ctx.store.run(held_keys_call(queue, 0, 1, only=key))
+        wait_s = next((each.rate_wait_seconds for each in held.items if is_key_in_debt(info, each)), 0)
+    return await _render_dialog(ctx, "queues/confirm_forgive.html", "forgive", info, key=key, wait_s=wait_s)
+
+
+@post("/queues/{queue:str}/forgive", **performs(catalog.QUEUE_FORGIVE))
+async def forgive_debt(ctx: Ctx, queue: FromPath[str]) -> Response[Any]:
+    """Forgives the debt of the queue or of one of its keys."""
+    key = (await ctx.form()).text("key") or None
+    had_debt, name = await actions.forgive_debt(ctx.action, queue, key), _name_of(queue, key)
+    return ctx.redirect(
+        _return_path(ctx, queue), f"Forgave the debt of {name}." if had_debt else f"{name} has no debt."
+    )
 
 
 @get("/queues/{queue:str}/purge", **confirms(catalog.QUEUE_PURGE))
@@ -265,6 +288,8 @@ routes = [
     pause_queue,
     confirm_resume,
     resume_queue,
+    confirm_forgive,
+    forgive_debt,
     confirm_purge,
     purge_queue,
     show_settings,

@@ -1,4 +1,4 @@
-"""Actions on a queue: pause, resume, change settings, purge."""
+"""Actions on a queue: pause, resume, change settings, forgive a debt, purge."""
 
 import uuid
 from collections.abc import Mapping
@@ -32,7 +32,7 @@ async def pause_queue(context: ActionContext, name: str, until: datetime | None 
     result = await context.store.run(queue_actions.pause_queue(name, key=key, until=until, user=user, reason=reason))
     if until:
         context.note(until=until.isoformat())
-    _finish_pause(context, log_events.QUEUE_PAUSED, name, key)
+    _finish_with_key(context, log_events.QUEUE_PAUSED, name, key)
     return result is not ResultCode.ALREADY_DONE
 
 
@@ -40,7 +40,15 @@ async def resume_queue(context: ActionContext, name: str, key: str | None = None
     """Ends the pause of the queue or of one key. Returns False if it was not paused."""
     context.authorize(name)
     result = await context.store.run(queue_actions.resume_queue(name, key=key))
-    _finish_pause(context, log_events.QUEUE_RESUMED, name, key)
+    _finish_with_key(context, log_events.QUEUE_RESUMED, name, key)
+    return result is not ResultCode.ALREADY_DONE
+
+
+async def forgive_debt(context: ActionContext, name: str, key: str | None = None) -> bool:
+    """Ends the wait that a job's cost has caused for the queue or for one key. Returns False if there was none."""
+    context.authorize(name)
+    result = await context.store.run(queue_actions.forgive_debt(name, key=key))
+    _finish_with_key(context, log_events.QUEUE_DEBT_FORGIVEN, name, key)
     return result is not ResultCode.ALREADY_DONE
 
 
@@ -102,7 +110,7 @@ async def purge_dead_jobs(
     return PurgeResult(removed, restorable, options.action_id)
 
 
-def _finish_pause(context: ActionContext, event: str, queue: str, key: str | None) -> None:
+def _finish_with_key(context: ActionContext, event: str, queue: str, key: str | None) -> None:
     fields: dict[str, Any] = {} if key is None else {"key": key}
     context.note(**fields)
     context.finish(event, queue=queue, **fields)

@@ -151,10 +151,11 @@ def test_show_names_a_debt_its_job_and_the_command_that_forgives_it(run: Run, ap
 
     shown = " ".join(run("queues", "show", "cli.debt").out.split())
 
-    forgive = "queues limit cli.debt --rate 2.5"
+    forgive = "queues forgive cli.debt"
     assert f"starts in 30m caused by ask {job['id']}, cost 4,575 to forgive it leaseforge {forgive} " in shown
-    assert "forgave a debt of 30m" in run(*forgive.split()).err
-    assert run(*forgive.split()).err == ""
+    assert run("queues", "limit", "cli.debt", "--rate", "2.5").err == ""
+    assert run(*forgive.split(), "--key", "acme").out == "the key acme of cli.debt has no debt\n"
+    assert run(*forgive.split()).out == "forgave the debt of cli.debt\n"
     assert "forgive" not in run("queues", "show", "cli.debt").out
 
 

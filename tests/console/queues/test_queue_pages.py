@@ -265,28 +265,42 @@ async def test_queue_names_the_job_that_caused_its_debt_and_how_to_forgive_it(op
     await store.run(register_worker(worker_report("worker")))
     await store.run(configure_queue("default", {"rate": 2.5}))
     first, second = await start_first_of_two(store, cost=2700)
-    forgive = "To forgive the debt, change the rate, or set it again: leaseforge queues limit default --rate 2.5"
+    forgive = "Forgive debt…"
 
     assert f"in debt, because echo {first[:8]} cost 2,700 units. {forgive}" in await operator.text(PAGE)
     assert "Waits for the rate limit" in await operator.text("/console/jobs")
     seen = await operator.seen(f"{PAGE}/settings")
-    assert "This forgives the debt" in await operator.text(f"{PAGE}/settings/review?rate=3&seen={seen}")
+    assert "forgives" not in await operator.text(f"{PAGE}/settings/review?rate=3&seen={seen}")
+    assert "This forgives the debt" in await operator.text(f"{PAGE}/settings/review?rate=&seen={seen}")
 
     await store.run(cancel_job(second, action_id="one"))
     assert (await operator.text(PAGE)).count(forgive) == 1, "the debt stays although no job waits"
 
     await store.run(enqueue_job(new_job("echo")))
-    await store.run(configure_queue("default", {"rate": 2.5}))
+    assert "The next job would wait 1" in await operator.text(f"{PAGE}/forgive")
+    await operator.post(f"{PAGE}/forgive")
+    assert "There is no debt" in await operator.text(f"{PAGE}/forgive")
     assert "debt" not in await operator.text(PAGE)
     assert "rate limit" not in await operator.text("/console/jobs")
 
 
 @pytest.mark.parametrize(("cost", "is_in_debt"), [(2700, True), (None, False)])
-async def test_queue_says_how_to_forgive_the_debt_of_a_key(viewer, store, cost, is_in_debt):
+async def test_queue_offers_to_forgive_the_debt_of_a_key(operator, viewer, store, cost, is_in_debt):
     await store.run(configure_queue("default", {"key_rate": 0.01}))
     await start_first_of_two(store, cost=cost)
 
-    assert ("leaseforge queues limit default --key-rate 0.01" in await viewer.text(PAGE)) is is_in_debt
+    assert ("Forgive debt…" in await operator.text(PAGE)) is is_in_debt
+    assert "Forgive" not in await viewer.text(PAGE)
+
+
+async def test_operator_forgives_the_debt_of_a_key(operator, store):
+    await store.run(configure_queue("default", {"key_rate": 0.01}))
+    await start_first_of_two(store, cost=2700)
+
+    assert "The next job would wait 3 d" in await operator.text(f"{PAGE}/forgive?key=acme")
+    await operator.post(f"{PAGE}/forgive", {"key": "acme"})
+
+    assert "Next start in 1 min" in await operator.text(PAGE)
 
 
 @pytest.mark.parametrize(("ready", "counts"), [(215, [200, 10, 5]), (203, [189, 9, 5]), (1, [1, 0, 0])])

@@ -94,6 +94,7 @@ TABLE = [
     Row("queue.resume", "queues:write", f"{QUEUE}/resume", "POST /api/queues/*/resume"),
     Row("queue.pause", "queues:write", "/selected-queues/pause"),
     Row("queue.resume", "queues:write", "/selected-queues/resume"),
+    Row("queue.forgive", "queues:write", f"{QUEUE}/forgive", "POST /api/queues/*/forgive"),
     Row("queue.purge", "queues:write", f"{QUEUE}/purge", "POST /api/queues/*/purge"),
     Row("queue.configure", "queues:write", f"{QUEUE}/settings", "PATCH /api/queues/*", {"max_running": 7}),
     Row("bulk.create", BULK, "/operations", "POST /api/bulk", {"action": "retry", "q": "queue:dead"}, queue="dead"),

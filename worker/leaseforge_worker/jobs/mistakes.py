@@ -39,12 +39,3 @@ class MistakeLog:
             log.warning(mistake.event or log_events.TASK_WARNING, advice=advice, **mistake.fields, **job.log_fields)
         else:
             logging.getLogger("leaseforge").warning("task '%s': %s", job.claim.type, advice)
-
-
-def unpaid_cost(payable_cost: int) -> Mistake:
-    """Returns the warning for a job whose debt was cut."""
-    advice = (
-        f"A debt ends after one hour, in which the rate covers a cost of {payable_cost:,}. This job costs more, "
-        "so the rate is exceeded. Split its work into cheaper jobs"
-    )
-    return Mistake(advice, "unpaid cost")

@@ -1,9 +1,9 @@
-"""Actions of operators on queues: pause, resume, purge and configure.
+"""Actions of operators on queues: pause, resume, purge, configure and forgive a debt.
 
 A function that ends in `_call` runs one script. The others check their arguments and raise errors.
 """
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -17,7 +17,7 @@ from leaseforge.model.errors import (
     QueueNotFound,
 )
 from leaseforge.model.jobs import ResultCode
-from leaseforge.model.mistakes import is_first, warn
+from leaseforge.model.mistakes import warn
 from leaseforge.model.queue_limits import LIMIT_NAMES, check_limits
 from leaseforge.model.schedule import to_unix_ms
 from leaseforge.model.validation import check_key, check_queue_name, check_reason
@@ -25,8 +25,6 @@ from leaseforge.store.call import Call, Plan, read_result_code, script_call
 
 _MAX_HOLD_CALLS = 1000
 """A pause looks at the first 200,000 ready jobs, so that it ends within seconds. Claims hold the others."""
-_refilled: set[Hashable] = set()
-"""The queues whose short wait for a unit this process has ended by setting their rate."""
 
 
 def pause_call(
@@ -188,16 +186,6 @@ def purge_dead_jobs(queue: str, *, before_ms: int, options: DeleteOptions = REST
             return Purged(total, restorable)
 
 
-@dataclass(frozen=True, slots=True)
-class LimitEffects:
-    """The effects of new limits that the caller may not expect. See configure.lua."""
-
-    wait_ms: int
-    is_debt: int
-    key_wait_ms: int
-    has_burst_without_rate: int
-
-
 def configure_queue(queue: str, changes: Mapping[str, float | None]) -> Plan[ResultCode]:
     """Changes a queue's limits. `changes` maps fields of `QueueLimits` to a new value, or to None to clear the limit.
 
@@ -205,32 +193,30 @@ def configure_queue(queue: str, changes: Mapping[str, float | None]) -> Plan[Res
     """
     call = configure_call(queue, changes)
     yield from register_queue(queue)
-    _warn_of_effects(queue, (yield from call))
+    if (yield from call):
+        warn(f"The burst of queue {queue} has no effect, because the queue has no rate. Set its rate too")
     # A queue takes the setting of the journal only when it exists.
     yield from register_queue(queue, after_first_job=True)
     return ResultCode.OK
 
 
-def configure_call(queue: str, changes: Mapping[str, float | None]) -> Call[LimitEffects]:
-    """Stores the limits of a registered queue. Raises BadInput."""
+def configure_call(queue: str, changes: Mapping[str, float | None]) -> Call[bool]:
+    """Stores the limits of a registered queue. The reply is true if a new burst has no rate. Raises BadInput."""
     checked_changes = check_limits(changes)
     values = [_format_limit(checked_changes[name]) if name in checked_changes else "~" for name in LIMIT_NAMES]
     args = tuple(zip(LIMIT_NAMES, values, strict=True))
-    return script_call("configure", check_queue_name(queue), args, lambda raw: LimitEffects(*raw))
+    return script_call("configure", check_queue_name(queue), args, bool)
 
 
-def _warn_of_effects(queue: str, effects: LimitEffects) -> None:
-    # A busy queue always waits for its next unit. Only a caller that ends such waits again breaks the limit.
-    is_too_early = effects.is_debt or (effects.wait_ms and not is_first(queue, _refilled))
-    if wait_ms := max(effects.wait_ms if is_too_early else 0, effects.key_wait_ms):
-        effect = "forgave a debt" if effects.is_debt or effects.key_wait_ms else "ended a wait"
-        warn(
-            f"Setting the limits of queue {queue} {effect} of {wait_ms / 1000:,.1f} s, so its next jobs start "
-            "early. Set a rate once for each deploy, not before each enqueue",
-            subject=f"debt of {queue}",
-        )
-    if effects.has_burst_without_rate:
-        warn(f"The burst of queue {queue} has no effect, because the queue has no rate. Set its rate too")
+def forgive_debt(queue: str, *, key: str | None = None) -> Plan[ResultCode]:
+    """Forgives the debt of a queue or of one of its keys: ok or already_done. Raises BadInput, QueueNotFound."""
+    call = forgive_debt_call(check_queue_name(queue), "" if key is None else check_key(key))
+    return _check_found(queue, (yield from call))
+
+
+def forgive_debt_call(queue: str, key: str = "") -> Call[ResultCode]:
+    """Forgives a debt: ok, already_done or not_found."""
+    return script_call("forgive_debt", queue, (("key", key),), read_result_code)
 
 
 def _purge_pass(queue: str, sequence: int, as_of_ms: int, options: DeleteOptions) -> Plan[Purged]:

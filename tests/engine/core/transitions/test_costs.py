@@ -30,8 +30,8 @@ def units_to_wait(live_queue):
 
 
 @both_rates
-@pytest.mark.parametrize(("cost", "units"), [(1.2, 2), (20, 20), (MAX_COST, 3600 // UNIT_S)])
-def test_next_job_waits_out_the_cost_for_at_most_an_hour(live_queue, limit, cost, units):
+@pytest.mark.parametrize(("cost", "units"), [(1.2, 2), (20, 20), (MAX_COST, MAX_COST)])
+def test_next_job_waits_out_the_whole_cost(live_queue, limit, cost, units):
     set_rate(live_queue, limit)
     live_queue.add_many(2, key="a", cost=cost)
 
@@ -68,19 +68,6 @@ def test_each_attempt_pays_and_the_worker_learns_the_debt_of_an_empty_queue(live
     live_queue.claim_one()
 
     assert units_to_wait(live_queue) == 7
-
-
-@both_rates
-def test_setting_the_rate_again_forgives_the_debt(live_queue, limit):
-    set_rate(live_queue, limit)
-    ids = live_queue.add_many(3, key="a", cost=20)
-    live_queue.claim(5)
-
-    set_rate(live_queue, limit)
-    live_queue.age_key_rates(UNIT_S * 1000)
-
-    assert [job.id for job in live_queue.claim(5)] == [ids[1]]
-    assert units_to_wait(live_queue) == 20
 
 
 def test_key_pays_only_for_its_own_last_start(live_queue):

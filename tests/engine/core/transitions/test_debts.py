@@ -1,13 +1,13 @@
-"""A debt lasts until it is paid. A caller that forgives it gets a warning."""
+"""A debt lasts until it is paid or forgiven."""
 
 import pytest
 
 from leaseforge.core.queries.queues import DebtJob, get_queue
-from leaseforge.core.transitions import queue_actions
-from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.queue_actions import configure_queue, forgive_debt
 from leaseforge.model import mistakes
+from leaseforge.model.jobs import ResultCode
 from leaseforge_control.diagnosis import explain_debt
-from tests.engine.core.transitions.test_costs import UNIT_S, set_rate
+from tests.engine.core.transitions.test_costs import UNIT_S, both_rates, set_rate, units_to_wait
 
 
 def test_debt_of_a_key_is_stored_until_it_is_paid(live_queue):
@@ -20,35 +20,82 @@ def test_debt_of_a_key_is_stored_until_it_is_paid(live_queue):
         assert live_queue.raw.ttl(live_queue.key(name)) > 19 * UNIT_S
 
 
-@pytest.fixture
-def warnings(caplog, monkeypatch):
-    monkeypatch.setattr(mistakes, "_logged", set())
-    monkeypatch.setattr(queue_actions, "_refilled", set())
-    return lambda text: [text in message for message in caplog.messages]
-
-
-@pytest.mark.parametrize(
-    ("limit", "cost", "changes", "is_forgiven"),
-    [
-        ("rate", 20, {"rate": 1 / UNIT_S}, True),
-        ("rate", 20, {"burst": 5}, True),
-        ("rate", None, {"rate": 1 / UNIT_S}, False),
-        ("key_rate", 20, {"key_rate": 1 / UNIT_S}, True),
-        ("rate", 20, {"rate": None}, False),
-        ("rate", 20, {"max_running": 5, "key_rate": 1}, False),
-        ("key_rate", 20, {"rate": 1}, False),
-        ("key_rate", None, {"key_rate": 1 / UNIT_S}, False),
-    ],
-)
-def test_caller_that_forgives_a_debt_warns(live_queue, warnings, limit, cost, changes, is_forgiven):
+@both_rates
+@pytest.mark.parametrize(("cost", "factor", "units"), [(None, 1, 1), (20, 1, 20), (20, 4, 5), (20, 0.5, 40)])
+def test_setting_a_rate_again_keeps_what_was_paid(live_queue, limit, cost, factor, units):
     set_rate(live_queue, limit)
+    live_queue.add(key="other", cost=2, delay_ms=60_000)  # only a queue with costs shows the waits of its keys
+    live_queue.add_many(2, key="a", cost=cost)
+    live_queue.claim(5)
+
+    live_queue.run(configure_queue(live_queue.name, {limit: factor / UNIT_S}))
+
+    assert units_to_wait(live_queue) == units
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_new_limits_keep_the_debt_and_its_job(live_queue, is_paused):
+    set_rate(live_queue, "rate")
+    first, _ = live_queue.add_many(2, cost=20)
+    live_queue.claim(5)
+    live_queue.raw.hset(live_queue.key("meta"), "paused", int(is_paused))
+
+    live_queue.run(configure_queue(live_queue.name, {"rate": 2 / UNIT_S, "burst": 50}))
+
+    live_queue.raw.hdel(live_queue.key("meta"), "paused")
+    assert units_to_wait(live_queue) == 10
+    assert live_queue.run(get_queue(live_queue.name)).debt_job.id == first
+
+
+def test_idle_queue_can_use_a_new_burst_at_once(live_queue):
+    set_rate(live_queue, "rate")
+    live_queue.add_many(5)
+
+    set_rate(live_queue, "rate", burst=3)
+
+    assert len(live_queue.claim(5)) == 3
+
+
+@both_rates
+def test_higher_rate_wakes_the_worker_that_waits_out_the_debt(live_queue, limit):
     set_rate(live_queue, limit)
-    live_queue.add(key="a", cost=cost)
-    live_queue.claim_one()
+    live_queue.add_many(2, key="a", cost=20)
+    live_queue.claim(5)
+    live_queue.claim(5)
+    live_queue.take_wake_token()
 
-    live_queue.run(configure_queue(live_queue.name, changes))
+    live_queue.run(configure_queue(live_queue.name, {limit: 2 / UNIT_S}))
 
-    assert warnings("once for each deploy") == [True] * is_forgiven
+    assert live_queue.take_wake_token()
+
+
+@both_rates
+@pytest.mark.parametrize("removes_rate", [False, True])
+def test_forgiven_debt_lets_one_job_start(live_queue, limit, removes_rate):
+    set_rate(live_queue, limit)
+    ids = live_queue.add_many(3, key="a", cost=20)
+    live_queue.claim(5)
+    live_queue.age_key_rates(UNIT_S * 1000)
+
+    if removes_rate:
+        live_queue.run(configure_queue(live_queue.name, {limit: None}))
+        set_rate(live_queue, limit)
+    else:
+        assert live_queue.run(forgive_debt(live_queue.name, key="a" if limit == "key_rate" else None)) is ResultCode.OK
+
+    assert [job.id for job in live_queue.claim(5)] == [ids[1]]
+    assert units_to_wait(live_queue) == 20
+
+
+@pytest.mark.parametrize(("limit", "key"), [("key_rate", None), ("key_rate", "b"), ("rate", "a")])
+def test_forgiving_leaves_other_debts(live_queue, limit, key):
+    set_rate(live_queue, limit)
+    live_queue.add_many(2, key="a", cost=20)
+    live_queue.claim(5)
+
+    assert live_queue.run(forgive_debt(live_queue.name, key=key)) is ResultCode.ALREADY_DONE
+
+    assert units_to_wait(live_queue) == 20
 
 
 @pytest.mark.parametrize(("cost", "is_in_debt"), [(20, True), (None, False)])
@@ -76,16 +123,9 @@ def test_queue_names_a_costly_job_until_the_next_start(live_queue, tokens, is_in
     assert (info.debt_job, info.is_in_debt) == (DebtJob(job_id, "ask", 20), is_in_debt)
 
 
-def test_short_wait_of_a_busy_queue_warns_only_if_it_is_ended_again(live_queue, warnings):
-    def set_rate_while_busy():
-        live_queue.raw.hset(live_queue.key("meta"), mapping={"rate": 5, "burst": 0.5})  # the bucket does not fill
-        live_queue.run(configure_queue(live_queue.name, {"rate": 5}))
-        return warnings("once for each deploy")
+def test_burst_without_a_rate_warns(live_queue, caplog, monkeypatch):
+    monkeypatch.setattr(mistakes, "_logged", set())
 
-    assert [set_rate_while_busy(), set_rate_while_busy()] == [[], [True]]
-
-
-def test_burst_without_a_rate_warns(live_queue, warnings):
     live_queue.run(configure_queue(live_queue.name, {"burst": 5}))
 
-    assert warnings("has no rate") == [True]
+    assert caplog.text.count("has no rate") == 1

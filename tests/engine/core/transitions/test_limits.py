@@ -139,14 +139,14 @@ def test_a_tick_wakes_a_worker_when_the_rate_allows_a_claim(live_queue: LiveQueu
     assert live_queue.take_wake_token()
 
 
-def test_a_new_rate_begins_with_a_full_bucket(live_queue: LiveQueue) -> None:
+def test_a_new_rate_does_not_fill_the_bucket(live_queue: LiveQueue) -> None:
     live_queue.add_many(4)
     configure(live_queue, rate=0.001)
     live_queue.claim(4)
 
     configure(live_queue, rate=0.002, burst=2)
 
-    assert len(live_queue.claim(4)) == 2
+    assert live_queue.claim(4) == ()
 
 
 def test_limits_are_set_kept_and_cleared_one_by_one(live_queue: LiveQueue) -> None:

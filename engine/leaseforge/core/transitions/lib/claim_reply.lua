@@ -45,9 +45,6 @@ end
 
 -- Adds the optional fields that depend on the claim.
 local function add_limits(job)
-  if job.payable then
-    add_optional(job, 'payable_cost', text(job.payable))
-  end
   if job.key_limit then
     add_optional(job, 'key_limit', job.key_limit)
   end
@@ -64,7 +61,7 @@ end
 local function claim_reply(status, wait, more, jobs, spare)
   for i = 1, #jobs do
     local job = jobs[i]
-    if job.payable or job.key_limit or job.expires_at then
+    if job.key_limit or job.expires_at then
       add_limits(job)
     end
     jobs[i] = { job.id, job.token, job.attempts, job.payload, job.type, job.created_at, job.ready_at, job.optional }

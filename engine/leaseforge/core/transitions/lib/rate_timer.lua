@@ -22,6 +22,14 @@ local function clear_rate_timer(K)
   redis.call('HDEL', K.meta, 'rate_timer_at', 'rate_timer_owner')
 end
 
+-- Call it when a wait may have become shorter. A worker then asks for the new one.
+local function restart_rate_timer(K)
+  if redis.call('HEXISTS', K.meta, 'rate_timer_at') == 1 then
+    clear_rate_timer(K)
+    wake(K)
+  end
+end
+
 -- Returns the ms after which this worker asks again, or false if another worker's timer ends in time.
 local function assign_rate_timer(K, meta, run_id, wait, has_claimed)
   if not wait then

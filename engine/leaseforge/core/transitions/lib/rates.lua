@@ -4,19 +4,12 @@
 -- debt, so no cost is too high to start.
 -- uses records, settings
 
--- One wrong cost must not stop a queue or a key for longer.
-local MAX_DEBT_MS = 3600000
 -- A key whose jobs were claimed late may make up this much time, so that slow timers do not lower its rate.
 local CATCH_UP_MS = 100
 
 -- Reads the field `cost`.
 local function cost_of(cost)
   return math.max(1, int_or_zero(cost))
-end
-
--- Returns the tokens that are left in a queue's bucket after it has paid `units`.
-local function spend_tokens(bucket, rate, units)
-  return math.max(bucket - units, 1 - rate * MAX_DEBT_MS / 1000)
 end
 
 -- Stores the job whose cost a queue's bucket has just paid.
@@ -43,34 +36,20 @@ end
 
 -- Returns the ms from the start of a job to the next start of its key. `interval` is the time for one unit.
 local function gap_after(interval, cost)
-  return cost and math.min(interval * cost_of(cost), MAX_DEBT_MS) or interval
-end
-
--- If a job does not pay its whole cost, returns the units that the longest debt covers. `left` are the tokens that the
--- job leaves in its queue's bucket, or nil without a rate.
-local function payable_cost(meta, job, left)
-  local key_rate, rate = job.key and tonumber(meta.key_rate or ''), tonumber(meta.rate or '')
-  local key_units = key_rate and key_rate * MAX_DEBT_MS / 1000
-  if key_units and cost_of(job.cost) > key_units then
-    return math.floor(key_units)
-  end
-  return left and spend_tokens(left, rate, 0) > left and math.floor(rate * MAX_DEBT_MS / 1000)
+  return cost and interval * cost_of(cost) or interval
 end
 
 -- Counts the cost of the job that a claim has just selected. `selection.extra_cost` sums the units beyond one for each
 -- job, and `selection.limit` falls so that the claim ends with the job that empties the bucket.
-local function charge_cost(meta, selection, job, bucket)
-  if bucket then
-    selection.extra_cost = selection.extra_cost + cost_of(job.cost) - 1
-    selection.limit = math.min(selection.limit, math.floor(bucket - selection.extra_cost))
-  end
-  job.payable = payable_cost(meta, job, bucket and bucket - #selection.jobs - selection.extra_cost)
+local function charge_cost(selection, job, bucket)
+  selection.extra_cost = selection.extra_cost + cost_of(job.cost) - 1
+  selection.limit = math.min(selection.limit, math.floor(bucket - selection.extra_cost))
 end
 
 -- Takes the costs of a claim's jobs from the queue's bucket, and returns the tokens that are left.
-local function pay_for_jobs(K, selection, bucket, rate)
+local function pay_for_jobs(K, selection, bucket)
   local jobs = selection.jobs
-  local left = spend_tokens(bucket, rate, #jobs + selection.extra_cost)
+  local left = bucket - #jobs - selection.extra_cost
   redis.call('HSET', K.meta, 'tokens', string.format('%.6f', left), 'tokens_at', NOW_TEXT)
   -- Only the last job can have emptied the bucket.
   local last_job = jobs[#jobs]
@@ -90,15 +69,10 @@ local function next_start(meta, key)
   local name, interval = PREFIX .. 'rate:' .. key, 1000 / rate
   local last, stored = unpack(redis.call('MGET', name, name .. '\ncost'))
   local cost, rate_at = string.match(stored or '', '^(%d+) (%d*)$')
-  -- Setting the rate again forgives the debt.
+  -- A cost from before the rate was removed no longer counts.
   local gap = gap_after(interval, rate_at == (meta.key_rate_at or '') and cost)
   last = stored_time(last)
   return last and math.max(last + gap, NOW - CATCH_UP_MS) or NOW, interval, stored ~= false
-end
-
--- Returns when the last debt of a key ends, or 0.
-local function key_debt_end(meta)
-  return stored_time(meta.key_debt_until, MAX_DEBT_MS) or 0
 end
 
 -- Stores the `last` start of a key and its `cost`. `rate` also has `interval` and `had_cost` from `next_start`.
@@ -107,12 +81,6 @@ local function save_start(meta, key, rate)
   redis.call('SET', name, string.format('%.3f', rate.last), 'PX', ttl)
   if rate.cost then
     redis.call('SET', name .. '\ncost', rate.cost .. ' ' .. (meta.key_rate_at or ''), 'PX', ttl)
-    -- `configure` tells its caller if it forgives a debt.
-    local debt_until = math.ceil(rate.last + gap_after(rate.interval, rate.cost))
-    if cost_of(rate.cost) > 1 and debt_until > key_debt_end(meta) then
-      meta.key_debt_until = text(debt_until)
-      redis.call('HSET', PREFIX .. 'meta', 'key_debt_until', meta.key_debt_until)
-    end
   elseif rate.had_cost then
     redis.call('DEL', name .. '\ncost')
   end

@@ -27,6 +27,17 @@ local function note_steps_in_queue()
   note_in_queue('steps')
 end
 
+-- Returns the tokens in the bucket of a queue, its rate per second and its burst, or nil without a rate.
+local function read_bucket(limits)
+  local rate = limits.rate and tonumber(limits.rate)
+  if not rate then
+    return nil
+  end
+  local burst = tonumber(limits.burst or '') or math.max(1, rate / 10)
+  local since = NOW - (stored_time(limits.tokens_at) or 0)
+  return math.min(burst, (tonumber(limits.tokens or '') or burst) + since * rate / 1000), rate, burst
+end
+
 -- Returns how many of `want` jobs may be claimed now and whether the queue is paused. For a queue with a rate limit it
 -- also returns the tokens in its bucket and the rate per second. The limit for running jobs uses the size of `running`,
 -- not a counter, so it stays right after any crash.
@@ -35,14 +46,11 @@ local function claim_limit(K, want)
   if limits.paused == '1' then
     return 0, true
   end
-  local allowed, bucket, rate = want, nil, limits.rate and tonumber(limits.rate)
+  local allowed, bucket, rate = want, read_bucket(limits)
   if limits.max_running then
     allowed = math.min(allowed, int_or_zero(limits.max_running) - redis.call('ZCARD', K.running))
   end
   if rate then
-    local burst = tonumber(limits.burst or '') or math.max(1, rate / 10)
-    local since = NOW - (stored_time(limits.tokens_at) or 0)
-    bucket = math.min(burst, (tonumber(limits.tokens or '') or burst) + since * rate / 1000)
     allowed = math.min(allowed, math.floor(bucket))
   end
   return math.max(0, allowed), false, bucket, rate

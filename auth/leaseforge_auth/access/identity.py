@@ -16,7 +16,8 @@ class Identity:
     "anonymous" for clients of a gRPC gateway that requires no token, and "cli" for commands that use Redis directly.
     For a service token, `username` is `service:` followed by the token's name. `csrf_token` is required in the forms
     of a session and empty for tokens. `token_id` and `token_name` are set for API tokens only, `time_zone` for sessions
-    of users who chose one. `queues` limits changes, payloads and results.
+    of users who chose one. `queues` limits changes, payloads and results. `lost_permissions` are those that a
+    service token has lost with its creator.
     """
 
     username: str
@@ -28,6 +29,7 @@ class Identity:
     token_name: str = ""
     time_zone: str = ""
     queues: Queues = None
+    lost_permissions: frozenset[Permission] = frozenset()
 
     def can(self, permission: str, queue: str | None = None) -> bool:
         """Returns whether the caller has a permission, in `queue` if one is given."""
@@ -36,6 +38,16 @@ class Identity:
     def has_queue(self, queue: str) -> bool:
         """Returns whether the caller's permissions hold in this queue. `ALL_QUEUES` stands for all."""
         return covers(self.queues, queue)
+
+    def explain_refusal(self, *accepted: Permission) -> NotPermitted:
+        """Returns the error for a caller who has none of these permissions."""
+        needed = " or ".join(accepted) or "a permission that no role has"
+        if not self.lost_permissions.isdisjoint(accepted):
+            needed += (
+                ", which a service token has only while its creator is an active administrator who was not disabled "
+                "or signed out everywhere since: create a new token"
+            )
+        return NotPermitted(needed)
 
     def require(self, permission: Permission, queue: str) -> None:
         """Raises NotPermitted unless the caller has a permission in this queue."""

@@ -5,12 +5,13 @@
 -- keys guard, token
 -- ARGV[1] id      text
 -- ARGV[2] owner   text  '' for any
--- returns id, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login due at; nothing for an unknown one
+-- ARGV[3] login_within  int  ms after the last login; for service tokens of single sign-on accounts
+-- returns id, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login due at, the creator's roles; nothing for an unknown one
 -- flags no-writes
 -- uses api_token
 local function api_token_show(K, A)
   if A[2] ~= '' and not is_owned(A[1], A[2]) then
     return {}
   end
-  return token_fields(A[1], K.token) or {}
+  return token_fields(A[1], K.token, A[3]) or {}
 end

@@ -24,8 +24,8 @@ def limit_root(redis_url, queues, role=Role.ADMIN, username="root"):
 
 
 async def create_token(store, queues):
-    """The header of a service token with all permissions in these queues."""
-    maker = Identity("maker", (Role.ADMIN,), frozenset(Permission), "token")
+    """The header of a service token of `root` with all permissions in these queues."""
+    maker = Identity("root", (Role.ADMIN,), frozenset(Permission), "token")
     token = await ApiTokens(store).create(
         maker, name=f"for-{queues[0].strip('*')}", kind=TokenKind.SERVICE, permissions=[*Permission], queues=queues
     )

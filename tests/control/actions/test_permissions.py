@@ -12,8 +12,9 @@ from leaseforge.model.errors import InvalidTransition
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import new_job
-from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.accounts.passwords import Passwords
+from leaseforge_auth.accounts.store import create_account
 from leaseforge_auth.accounts.users import Users
 from leaseforge_auth.errors import NotPermitted, QueueNotPermitted, TokenNotFound
 from leaseforge_auth.tokens.api_tokens import ApiTokens, TokenKind
@@ -147,6 +148,7 @@ async def test_an_incident_without_a_queue_needs_all_queues(context, store):
 
 async def test_the_account_page_revokes_only_the_callers_own_tokens(context, store):
     async def create_for(username):
+        await store.run(create_account(username, password_hash="x", roles=[Role.VIEWER], origin="api"))
         owner = replace(caller(Permission.JOBS_READ), username=username, kind="session")
         return await api_tokens.create(owner, name="x", kind=TokenKind.PERSONAL, permissions=[Permission.JOBS_READ])
 

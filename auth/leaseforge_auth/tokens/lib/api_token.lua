@@ -1,17 +1,45 @@
--- Returns the fields of an API token without its digest, or nil.
-local function token_fields(id, key)
+-- Shared by the scripts for API tokens.
+-- uses account_status
+
+-- Returns the roles of a token's creator, and the time at which the creator must have logged in again, if there is one.
+-- The roles are '' from that time on. A personal token stores `login_within`; a service token uses the server's.
+-- Returns nothing if the account is deleted, disabled, has ended, was removed from the settings, or was logged out
+-- everywhere after the token was created.
+local function read_creator(kind, owner, created_at, login_within, service_login_within)
+  -- KEYS cannot list the account, because only the token names it. All lf-auth keys share one slot.
+  local account = redis.call('HMGET', string.sub(KEYS[1], 1, -6) .. 'account:' .. (owner or ''), 'epoch', 'disabled',
+    'ends_at', 'created_at', 'logged_out_at', 'roles', 'last_login_at', 'origin')
+  local created = tonumber(created_at) or 0
+  local is_revoked = created < (tonumber(account[4]) or 0) or created <= (tonumber(account[5]) or 0)
+  local is_removed = account[8] == 'settings' and account[6] == ''
+  if not account[1] or is_blocked(account[2], account[3]) or is_revoked or is_removed then
+    return nil
+  end
+  if kind == 'service' then
+    login_within = account[8] == 'oidc' and service_login_within
+  end
+  local login_due_at = login_within and (tonumber(account[7]) or created) + tonumber(login_within)
+  local is_login_due = login_due_at and login_due_at <= NOW
+  return is_login_due and '' or account[6] or '', login_due_at
+end
+
+-- Returns the fields of an API token without its digest, and whether it is active: a personal token ends with its account.
+-- Returns nil for an unknown token.
+local function token_fields(id, key, service_login_within)
   local token = redis.call('HMGET', key, 'name', 'kind', 'owner', 'roles', 'permissions', 'created_at', 'expires_at',
     'last_used_at', 'login_within')
   if not token[1] then
     return nil
   end
+  local is_service = token[2] == 'service'
+  local roles, login_due_at = read_creator(token[2], token[3], token[6], token[9], service_login_within)
   local fields = { id }
   for i = 1, 8 do
     fields[i + 1] = token[i] or ''
   end
-  local last_login = token[9] and redis.call('HGET', string.sub(KEYS[1], 1, -6) .. 'account:' .. token[3], 'last_login_at')
-  fields[10] = token[9] and text((tonumber(last_login) or tonumber(token[6])) + tonumber(token[9])) or ''
-  return fields
+  fields[10] = login_due_at and not is_service and text(login_due_at) or ''
+  fields[11] = roles or ''
+  return fields, is_service or roles ~= nil
 end
 
 -- True if this account created the token. Deleting an account deletes its list, so a new account with the same name

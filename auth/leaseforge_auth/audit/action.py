@@ -109,6 +109,10 @@ class Action:
             self._entry, user=username, roles=tuple(str(role) for role in roles), credential=credential
         )
 
+    def set_target(self, target: str) -> None:
+        """Sets the target of the outcome, for a request whose path does not name it."""
+        self._entry = msgspec.structs.replace(self._entry, target=truncate(target, MAX_TARGET))
+
     def note(self, **detail: Any) -> None:
         """Adds details to the outcome, such as old and new values or counts. Keep them small and free of secrets."""
         self._detail |= detail

@@ -264,9 +264,15 @@ class OidcSettings:
         return bool(self.issuer)
 
     @property
+    def groups(self) -> tuple[str, ...]:
+        """The groups that give a role."""
+        queue_groups = (group for group, _ in self.queue_groups)
+        return tuple(dict.fromkeys((*self.operator_groups, *queue_groups, *self.admin_groups)))
+
+    @property
     def has_groups(self) -> bool:
         """True if a user's groups affect their access."""
-        return bool(self.admin_groups or self.operator_groups or self.queue_groups)
+        return bool(self.groups)
 
     @property
     def provider(self) -> str:

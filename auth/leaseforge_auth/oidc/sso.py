@@ -269,6 +269,8 @@ class SingleSignOn:
         signed = await self._store.run(sign_in(person, roles, queues))
         action.set_caller(signed.username, roles)
         action.note(person=person.digest[:16], email=person.email)
+        if not person.email:
+            action.note(name=person.name)
         match signed.answer:
             case ResultCode.REFUSED:
                 raise SsoDenied("account_disabled", f"the account {signed.username} is disabled or has ended")
@@ -279,6 +281,8 @@ class SingleSignOn:
                         f". The provider sent no groups in the claim {self.settings.groups_claim}: "
                         "check LEASEFORGE_OIDC_GROUPS_CLAIM and LEASEFORGE_OIDC_SCOPES"
                     )
+                if self.settings.has_groups:
+                    message += f". Roles come from these groups at the provider: {', '.join(self.settings.groups)}"
                 raise SsoDenied("no_role", message, group_fields(person.groups))
             case ResultCode.CONFLICT:
                 raise SsoDenied(

@@ -95,6 +95,13 @@ class AuditRow:
     deletion: DeletionPeriod | None
 
     @property
+    def user(self) -> str:
+        """The caller. The provider may confirm a person who gets no account."""
+        entry = self.entry
+        confirmed = entry.detail.get("email") or entry.detail.get("name") if entry.action == "login.sso" else ""
+        return entry.user or confirmed or "Someone"
+
+    @property
     def undo_fields(self) -> dict[str, str]:
         """The form that restores the deleted jobs."""
         return undo_fields(self.deletion.operation) if self.deletion else {}

@@ -49,6 +49,11 @@ class ActionContext:
         if self.audit:
             self.audit.note(**details)
 
+    def set_target(self, target: str) -> None:
+        """Names the target in the audit entry."""
+        if self.audit:
+            self.audit.set_target(target)
+
     def finish(self, event: str, **fields: Any) -> None:
         """Logs a finished action with its user and reason, and refreshes open pages."""
         if self.rule.scope is Scope.QUEUES and not self._queues:

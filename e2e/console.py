@@ -25,6 +25,12 @@ class Console:
         self.page.get_by_label("Password").fill(password)
         self.page.get_by_role("button", name="Sign in").click()
 
+    def choose_password(self, password: str = "violet ladder tractor") -> None:
+        """Replaces a temporary password, which completes the sign-in."""
+        self.page.get_by_label("New password", exact=True).fill(password)
+        self.page.get_by_label("Repeat new password").fill(password)
+        self.page.get_by_role("button", name="Save and sign in").click()
+
     def sign_out(self) -> None:
         """Signs out from the account menu."""
         self.account_menu.click()

@@ -107,6 +107,7 @@ def test_account_for_one_queue_sees_its_problem_above_those_of_other_teams(visit
     admin.page.get_by_role("button", name="Create user").click()
 
     mila = visit("/", login=("mila", admin.page.locator("#secret").inner_text()), at=site)
+    mila.choose_password()
 
     own, others = mila.page.locator(".incident:has(~ .others)"), mila.page.locator(".others ~ .incident")
     expect(own.filter(has_text="mail is paused")).to_contain_text("Provider is down")

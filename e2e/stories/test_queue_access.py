@@ -25,6 +25,7 @@ def test_an_operator_of_one_queue_only_reads_the_others(
     admin.page.get_by_role("textbox", name="Queues").fill(queue)
     admin.page.get_by_role("button", name="Create user").click()
     mila = visit("/account", login=("mila", admin.page.locator("#secret").inner_text()))
+    mila.choose_password()
     page, main = mila.page, mila.page.locator("main")
     expect(main).to_contain_text(f"Outside {queue} this account changes nothing")
 
@@ -55,4 +56,4 @@ def test_an_operator_of_one_queue_only_reads_the_others(
     expect(page.get_by_role("row", name="mailer")).to_contain_text(f"Queues: {queue}")
 
     admin.open("/audit?user=mila&result=refused")
-    expect(admin.page.locator(".audit li")).to_contain_text(other)
+    expect(admin.page.locator(".audit li")).to_contain_text([other, "temporary password"])

@@ -64,7 +64,7 @@ def test_a_reason_survives_the_end_of_the_session(visit: Callable[..., Console],
 
     with console.watch.expecting(401):
         product.store.run(change_account(OPERATOR[0], everywhere=True))
-        expect(page.get_by_role("alert")).to_contain_text("Your session has expired.")
+        expect(page.get_by_role("alert")).to_contain_text("Your session has ended.")
     console.log_in(*OPERATOR)
     expect(console.live).to_have_attribute("data-state", "live")
     page.get_by_role("link", name="Pause…").click()

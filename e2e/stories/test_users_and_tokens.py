@@ -21,8 +21,10 @@ def test_a_new_user_logs_in_and_loses_permissions_at_once(
     admin.page.get_by_label("Username", exact=True).fill("dora")
     admin.page.get_by_label("operator").check()
     admin.page.get_by_role("button", name="Create user").click()
-    password = admin.page.locator("#secret").inner_text()
-    dora = visit(f"/queues/{queue}", login=("dora", password))
+    temporary, password = admin.page.locator("#secret").inner_text(), "violet ladder tractor"
+    dora = visit(f"/queues/{queue}", login=("dora", temporary))
+    expect(dora.heading()).to_have_text("Choose a password")
+    dora.choose_password(password)
     pause = dora.page.get_by_role("link", name="Pause…")
     expect(pause).to_be_visible()
 

@@ -95,6 +95,7 @@ PUBLIC_ROUTES = {
     "POST /api/auth/oidc/exchange",
     "GET /console/login",
     "POST /console/login",
+    "POST /console/login/password",
     "GET /health",
     "GET /livez",
     "GET /metrics",

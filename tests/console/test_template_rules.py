@@ -34,10 +34,10 @@ def nothing_evaluated(_name: str, text: str) -> list[str]:
 
 
 def tokens_in_forms(_name: str, text: str) -> list[str]:
-    """Every form that changes something carries the session's token."""
+    """Every form that changes something carries the session's token. The forms of a sign-in have no session."""
     forms = re.findall(r"<form\b.*?</form>", text, re.DOTALL)
     posting = [form for form in forms if 'method="post"' in form or re.search(r"post_to", form)]
-    return [form[:80] for form in posting if "token(" not in form and "link('/login')" not in form]
+    return [form[:80] for form in posting if not re.search(r"token\(|link\('/login(/password)?'\)", form)]
 
 
 def labelled_controls(_name: str, text: str) -> list[str]:

@@ -35,6 +35,7 @@ pytestmark = pytest.mark.slow
 POSTS = {route.template: route for route in ROUTES if route.is_console and route.method == "POST"}
 WITHOUT = {
     "/console/login": "each sign-in creates a session",
+    "/console/login/password": "needs a temporary password; login/test_temporary_passwords.py sends it twice",
     "/console/alerts/rules/{alert}/test": "each test sends a message",
 }
 """Routes that are not tried, with the reason."""
@@ -62,6 +63,7 @@ CHOSEN: Mapping[str, dict[str, str]] = {
     "/console/account/tokens/new": {"role": "viewer"},
     "/console/new-user": {"roles": "viewer"},
     "/console/users/{username}/roles": {"roles": "operator"},
+    "/console/users/{username}/end-date": {"ends_at": "2099-01-01T00:00"},
     "/console/alerts/new": {"url": "pover://user@token"},
     "/console/alerts/rules/{alert}/edit": {"queues": "ready"},
     "/console/incidents/{incident_id}/mute": {"length": "doubled"},

@@ -8,6 +8,7 @@
 -- ARGV[3] roles     text  separated by commas
 -- ARGV[4] origin    text  cli, api or oidc
 -- ARGV[5] ends_at   text  Unix time in ms, '' for never
+-- ARGV[6] temporary int   1: the password works only to choose a new one
 -- returns answer (created, conflict: the name is taken)
 -- flags allow-oom
 -- uses account
@@ -20,6 +21,9 @@ local function account_create(K, A)
     'created_at', text(NOW), 'changed_at', text(NOW))
   if A[5] ~= '' then
     redis.call('HSET', K.account, 'ends_at', A[5])
+  end
+  if A[6] == '1' then
+    redis.call('HSET', K.account, 'temporary', A[2])
   end
   list_admin(A[1], A[3], '')
   return 'created'

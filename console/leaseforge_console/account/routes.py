@@ -37,10 +37,14 @@ async def show_account(
     """Shows the user's permissions, sessions and API tokens."""
     user = await users.show(ctx.user)
     tokens, _ = await api_tokens.listed(ctx.user, offset=0)
-    page = {
-        "account": UserPage(user, await sessions.listed(ctx.user), sessions.public_id(ctx.request.auth), tokens),
-        "can_use_password": await password_login.allows_password(ctx.user),
-    }
+    page = UserPage(
+        user,
+        await sessions.listed(ctx.user),
+        sessions.public_id(ctx.request.auth),
+        tokens,
+        is_managed_by_provider=users.is_managed_by_provider(user),
+        can_use_password=await password_login.can_use_password(user),
+    )
     return await ctx.render("account/index.html", page, PageInfo("Account", "account"))
 
 

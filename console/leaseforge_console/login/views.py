@@ -1,6 +1,7 @@
 """The sign-in page and the error pages of single sign-on."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from urllib.parse import quote
 
 from leaseforge_api.errors import kind_of
@@ -12,7 +13,7 @@ from leaseforge_auth.oidc.sso import SingleSignOn
 
 @dataclass(frozen=True, slots=True)
 class LoginPage:
-    """The sign-in page. `undone` means that the last action was not run, because the session had expired."""
+    """The sign-in page. `undone` means that the last action was not run, because the session had ended."""
 
     username: str
     next: str
@@ -24,6 +25,17 @@ class LoginPage:
     is_emergency_only: bool = False
     undone: bool = False
     expired: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class NewPasswordPage:
+    """The page that asks for a new password. Without a session, its form must send the temporary one again."""
+
+    username: str
+    password: str = field(repr=False)
+    next: str
+    problem: str = ""
+    errors: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +97,10 @@ _CAUSES = {
         "Your e-mail address is missing",
         "Add one at the provider, or ask an administrator to request the scope email.",
     ),
-    "no_role": ("You have no role here", "Ask an administrator for a role."),
+    "no_role": (
+        "You have no role here",
+        "Ask an administrator to add you to a group at the provider, or to list your address in the server's settings.",
+    ),
     "account_disabled": ("Your account is disabled", "Ask an administrator to enable it or to change its end date."),
     "no_name": ("Your name is taken", "Ask an administrator to remove the other account."),
     "provider_denied": ("The provider denied access", "Try again, or ask the provider's administrator for access."),

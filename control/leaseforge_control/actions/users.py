@@ -7,6 +7,7 @@ from msgspec import UNSET, UnsetType
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.access.permissions import Role
+from leaseforge_auth.accounts.store import AccountInfo
 from leaseforge_auth.accounts.users import Users, end_date_ms
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.instants import instant, instant_or_none
@@ -19,10 +20,12 @@ async def create_user(
     *,
     roles: Sequence[Role],
     password: str,
+    is_temporary: bool = False,
     ends_at: datetime | None = None,
     queues: Sequence[str] | None = None,
 ) -> None:
     """Creates an account. Raises NotPermitted, BadInput, UsernameTaken, TooBusy."""
+    context.set_target(username)
     context.note(username=username, roles=[*roles])
     if queues is not None:
         context.note(queues=queues)
@@ -32,6 +35,7 @@ async def create_user(
         username,
         roles=roles,
         password=password,
+        is_temporary=is_temporary,
         origin="cli" if context.identity.kind == "cli" else "api",
         ends_at_ms=end_date_ms(ends_at),
         queues=queues,
@@ -48,13 +52,14 @@ async def change_user(
     queues: Sequence[str] | UnsetType | None = UNSET,
     disabled: bool | None = None,
     password: str | None = None,
+    is_temporary: bool = False,
     ends_at: datetime | UnsetType | None = UNSET,
     expected_epoch: int | None = None,
 ) -> None:
-    """Changes the given values. The account's sessions and access tokens end. Raises the errors of `Users.change`."""
+    """Changes the given values. A new value ends sessions and access tokens. Raises the errors of `Users.change`."""
     if roles is None and queues is UNSET and disabled is None and password is None and ends_at is UNSET:
         raise BadInput([FieldProblem("", "needs at least one of roles, queues, disabled, password and ends_at")])
-    account = await users.show(username)
+    account = await _read_target(context, users, username)
     # Noted first, so that a refusal shows what was tried.
     before = {"roles": [*account.roles], "disabled": account.is_disabled, "queues": account.queues or "all"}
     given = {"roles": None if roles is None else [*roles], "disabled": disabled}
@@ -73,6 +78,7 @@ async def change_user(
         queues=queues,
         disabled=disabled,
         password=password,
+        is_temporary=is_temporary,
         ends_at_ms=None if ends_at is UNSET else end_date_ms(ends_at),
         expected_epoch=expected_epoch,
         by=context.identity,
@@ -81,6 +87,7 @@ async def change_user(
 
 async def delete_user(context: ActionContext, users: Users, username: str) -> None:
     """Deletes an account with its sessions and personal tokens. Raises the errors of `Users.delete`."""
+    await _read_target(context, users, username)
     await users.delete(username, by=context.identity)
 
 
@@ -88,9 +95,17 @@ async def log_out_user(
     context: ActionContext, users: Users, username: str, *, expected_epoch: int | None = None
 ) -> None:
     """Ends all sessions, access tokens and personal API tokens of an account."""
+    await _read_target(context, users, username)
     await users.log_out_everywhere(username, expected_epoch=expected_epoch, by=context.identity)
 
 
 async def end_session(context: ActionContext, users: Users, username: str, session_id: str) -> None:
     """Ends one session of an account. Raises NotPermitted, UserNotFound, SessionNotFound."""
     await users.end_session(username, session_id, by=context.identity)
+
+
+async def _read_target(context: ActionContext, users: Users, username: str) -> AccountInfo:
+    """Reads an account, and names it in the audit entry with its stored spelling. Raises UserNotFound."""
+    account = await users.show(username)
+    context.set_target(account.username)
+    return account

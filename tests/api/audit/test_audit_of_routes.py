@@ -9,12 +9,12 @@ from httpx import Response
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.access.route_access import AUDIT, PUBLIC
-from leaseforge_auth.accounts.store import Account
+from leaseforge_auth.accounts.store import Account, change_account
 from leaseforge_auth.audit.entries import Entry, Result, Step, decode
 from leaseforge_auth.audit.store import read_entries_after
 from leaseforge_auth.sessions.csrf import FORM_FIELD
 from leaseforge_auth.sessions.sessions import Sessions
-from tests.api.conftest import PASSWORD, Bearer, Client
+from tests.api.conftest import PASSWORD, PASSWORD_HASH, Bearer, Client
 from tests.api.test_routes import COOKIE, ENDS_ALL_TOKENS, ROUTES, Route, session_header
 
 AUDITED = [route for route in ROUTES if AUDIT in route.opt and route.method != "GET"]
@@ -54,7 +54,7 @@ async def credential(route: Route, role: Role, sessions: Sessions, store: Store,
 
 async def test_there_is_something_to_walk() -> None:
     assert len(CLOSED) > 15
-    assert len(LOGINS) == 2
+    assert len(LOGINS) == 3
 
 
 @pytest.mark.parametrize("route", CLOSED, ids=str)
@@ -158,6 +158,9 @@ async def test_a_login_is_a_pair_of_entries(
     result: Result,
 ) -> None:
     sent = {"username": "viewer", "password": password}
+    if route.template == "/console/login/password":
+        await store.run(change_account("viewer", password_hash=PASSWORD_HASH, is_temporary=True))
+        sent |= dict.fromkeys(("new", "again"), "violet ladder tractor")
     if route.is_console:
         body: dict[str, Any] = {"data": sent | {FORM_FIELD: ""}}
     else:

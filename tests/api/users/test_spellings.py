@@ -6,7 +6,8 @@ import pytest
 from argon2 import PasswordHasher
 
 from leaseforge_auth.access.permissions import Role
-from leaseforge_auth.accounts.password_login import DeclaredAccount, PasswordLogin
+from leaseforge_auth.accounts.declared import DeclaredAccount
+from leaseforge_auth.accounts.password_login import PasswordLogin
 from leaseforge_auth.accounts.passwords import Passwords
 from leaseforge_auth.accounts.store import count_accounts, declare_account
 from leaseforge_auth.accounts.throttle import LoginThrottle

@@ -94,13 +94,13 @@ async def test_the_last_administrator_stays_one(client: Client, admin: dict[str,
     assert (await client.delete("/api/users/second", headers=admin)).status_code == 204
 
 
-async def test_accounts_of_the_settings_are_changed_there(client: Client, admin: dict[str, str]) -> None:
+async def test_roles_from_the_settings_are_changed_there(client: Client, admin: dict[str, str]) -> None:
     for answer in (
         await client.patch("/api/users/viewer", json={"roles": ["admin"]}, headers=admin),
-        await client.patch("/api/users/viewer", json={"password": NEW}, headers=admin),
         await client.delete("/api/users/viewer", headers=admin),
     ):
         assert kind(answer) == (409, "user-from-settings")
+    assert (await client.patch("/api/users/viewer", json={"password": NEW}, headers=admin)).status_code == 200
     assert (await client.patch("/api/users/viewer", json={"disabled": True}, headers=admin)).status_code == 200
 
 
@@ -337,7 +337,8 @@ async def test_an_account_stops_working_at_its_end_date(client, admin, store, re
     assert (await sessions.read(session.id), await sessions.create(account)) == (None, None)
     assert (await client.post("/api/auth/login", json={"username": "ada", "password": PASSWORD})).status_code == 401
     assert (await client.patch("/api/users/ada", json={"ends_at": None}, headers=admin)).json()["ends_at"] is None
-    assert [(await client.get(ME, headers=token)).status_code for token in tokens] == [401, 200, 200]
+    assert [(await client.get(ME, headers=token)).status_code for token in tokens] == [401, 401, 200]
+    assert (await client.get(ME, headers=await login(client, "ada"))).status_code == 200
 
 
 async def test_one_administrator_always_has_no_end_date(client, admin):

@@ -11,7 +11,8 @@ from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge_auth import keys
 from leaseforge_auth.access.permissions import Role
-from leaseforge_auth.accounts.password_login import DeclaredAccount, PasswordLogin
+from leaseforge_auth.accounts.declared import DeclaredAccount
+from leaseforge_auth.accounts.password_login import PasswordLogin
 from leaseforge_auth.accounts.passwords import Passwords
 from leaseforge_auth.accounts.store import (
     Account,

@@ -70,14 +70,30 @@ async def test_only_a_single_sign_on_account_needs_no_password(users):
     assert not (await users.show("ada")).has_password
 
 
-@pytest.mark.parametrize(
-    ("fields", "error"),
-    [({"origin": "settings"}, UserFromSettings), ({"origin": "oidc", "password_hash": ""}, NoPassword)],
-)
-async def test_users_cannot_set_a_password_that_is_managed_elsewhere(users, store, fields, error):
-    ada = await add_ada(store, **fields)
+async def test_a_user_of_single_sign_on_cannot_set_a_password(users, store):
+    ada = await add_ada(store, origin="oidc", password_hash="")
 
-    with pytest.raises(error):
+    with pytest.raises(NoPassword):
+        await users.set_own_password(ada, PASSWORD)
+
+
+async def test_a_script_may_repeat_the_roles_from_the_settings_when_it_disables(users, store):
+    await add_ada(store, origin="settings", queues=("mail",))
+
+    await users.change("ada", roles=[Role.OPERATOR], queues=["mail"], disabled=True, by=None)
+
+    assert (await users.show("ada")).is_disabled
+
+
+async def test_a_reset_right_after_a_change_of_password_wins(users, store, sync_store, monkeypatch):
+    def reset_first(username):
+        sync_store.run(account_store.change_account(username, password_hash="reset"))
+        return read_account(username)
+
+    ada = await add_ada(store)
+    monkeypatch.setattr("leaseforge_auth.accounts.users.read_account", reset_first)
+
+    with pytest.raises(UserChanged):
         await users.set_own_password(ada, PASSWORD)
 
 
@@ -132,9 +148,8 @@ async def test_an_account_that_is_deleted_during_a_change_stays_deleted(
     assert await store.run(read_account("ada")) is None
 
 
-@pytest.mark.parametrize("origin", ["api", "oidc"])
-async def test_a_new_role_lifts_no_other_restriction(users, store, origin):
-    await add_ada(store, origin=origin, queues=("mail",), ends_at_ms=1)
+async def test_a_new_role_lifts_no_other_restriction(users, store):
+    await add_ada(store, queues=("mail",), ends_at_ms=1)
     await users.change("ada", disabled=True, by=None)
 
     await users.change("ada", roles=[Role.VIEWER], queues=["mail"], by=None)

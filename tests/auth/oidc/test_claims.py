@@ -8,7 +8,7 @@ import pytest
 from leaseforge.model.config import read_settings
 from leaseforge.model.errors import SettingsError
 from leaseforge_auth.access.permissions import Role
-from leaseforge_auth.accounts.password_login import USERNAME
+from leaseforge_auth.accounts.names import USERNAME
 from leaseforge_auth.oidc.claims import (
     Person,
     groups_at,

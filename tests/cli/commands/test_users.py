@@ -1,7 +1,10 @@
 """`leaseforge users`: the accounts of an installation, from the machine it runs on."""
 
+import json
+
 import pytest
 
+from leaseforge.model.limits import MAX_REASON
 from leaseforge_auth import keys
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run
@@ -109,3 +112,28 @@ def test_an_address_that_is_no_username_names_its_account(run, redis_url):
     assert ended.code == ExitCode.FAILED
     assert "ada@x.org (viewer) is still enabled" in ended.err
     assert "lovelace@x.org" in run("users", "list").out
+
+
+def test_each_change_records_its_reason_and_its_account(run):
+    commands = [
+        ("create", "ada@x.org", "--role", "viewer", "--generate"),
+        ("roles", "Ada@x.org", "--role", "operator"),
+        ("queues", "Ada@x.org", "--queue", "mail"),
+        ("password", "Ada@x.org", "--generate"),
+        ("end-date", "Ada@x.org", "2999-01-31"),
+        *((name, "Ada@x.org") for name in ("disable", "enable", "logout")),
+        ("delete", "Ada@x.org", "--yes"),
+    ]
+    for command in commands:
+        run("users", *command, "--reason", f"ticket {command[0]}")
+
+    entries = [json.loads(line) for line in run("audit", "export").out.splitlines()]
+    done = [(entry["target"], entry["reason"]) for entry in entries if entry.get("result") == "ok"]
+    assert done == [("ada@x.org", f"ticket {command[0]}") for command in commands]
+
+
+def test_a_reason_that_is_too_long_changes_nothing(run):
+    ended = run("users", "create", "ada", "--role", "viewer", "--generate", "--reason", "x" * (MAX_REASON + 1))
+
+    assert (ended.code, "--reason" in ended.err) == (ExitCode.USAGE, True)
+    assert "ada" not in run("users", "list").out

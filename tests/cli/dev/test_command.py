@@ -178,7 +178,7 @@ def test_after_a_kill_the_next_start_finds_redis_and_login_again_and_stops_in_or
     second = development.start()
     assert "redis is already running" in second.output()
     assert development.redis.pid == redis_pid
-    assert "password  as set or printed at the first start" in second.output()
+    assert "password  the same as before" in second.output()
     assert password not in second.output()
     assert development.login(password) == 200
     assert development.login("not the password") == 401

@@ -171,20 +171,22 @@ async def test_password_guesses_are_throttled(ada: Visitor) -> None:
     assert "Try again in" in words(answer.text)
 
 
-@pytest.mark.parametrize(
-    ("origin", "hashed", "expected"),
-    [("oidc", "", "You sign in with single sign-on"), ("settings", PASSWORD_HASH, "comes from the server's settings")],
-)
-async def test_page_explains_why_the_password_cannot_change(
-    operator: Visitor, store: Store, redis_url: str, origin: str, hashed: str, expected: str
-) -> None:
+async def test_page_explains_why_the_password_cannot_change(operator: Visitor, redis_url: str) -> None:
     with raw_client(redis_url) as raw:
-        raw.hset(keys.account("operator"), mapping={"origin": origin, "password": hashed})
+        raw.hset(keys.account("operator"), mapping={"origin": "oidc", "password": ""})
 
     page = (await operator.get("/console/account")).text
 
-    assert expected in words(page)
+    assert "You sign in with single sign-on" in words(page)
     assert "/account/password" not in page
+
+
+async def test_a_password_from_the_settings_can_be_changed(admin: Visitor) -> None:
+    assert "Change password" in await admin.text("/console/account")
+
+    await admin.submit("/console/account/password", current=PASSWORD, new=NEW, again=NEW)
+
+    assert (await admin.client.post("/api/auth/login", json={"username": "admin", "password": NEW})).is_success
 
 
 @pytest.mark.parametrize("queues", ["", "mail, shop.*"])

@@ -179,5 +179,5 @@ async def test_login_page_says_that_the_session_has_expired(operator: Visitor) -
     page = await operator.get("/console/queues")
 
     for path in (stream.headers["hx-redirect"], page.headers["location"]):
-        assert "Your session has expired." in await operator.text(path)
-    assert "expired" not in await operator.text("/console/login")
+        assert "Your session has ended." in await operator.text(path)
+    assert "has ended" not in await operator.text("/console/login")

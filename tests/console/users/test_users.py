@@ -16,6 +16,7 @@ from tests.console.conftest import PASSWORD, PASSWORD_HASH
 pytestmark = pytest.mark.slow
 
 _SECRET = re.compile(r'<code id="secret"[^>]*>([^<]+)</code>')
+ASKS_FOR_PASSWORD = 200
 
 
 @pytest.fixture
@@ -74,9 +75,7 @@ async def test_user_list_is_paged(admin: Visitor, store: Store) -> None:
     assert "none of 63" in words((await admin.get("/console/users?offset=999999999999")).text)
 
 
-async def test_new_user_signs_in_with_the_generated_password(
-    admin: Visitor, log_in: Callable[..., Any], store: Store
-) -> None:
+async def test_new_user_gets_a_temporary_password(admin: Visitor, log_in: Callable[..., Any], store: Store) -> None:
     await admin.get("/console/new-user")
 
     created = await admin.post("/console/new-user", username="new", roles="operator", reason="joins the team")
@@ -85,7 +84,7 @@ async def test_new_user_signs_in_with_the_generated_password(
     assert created.status_code == 201
     assert created.headers["cache-control"] == "no-store"
     assert password not in str(created.headers)
-    assert await log_in("new", html.unescape(password)) == 303
+    assert await log_in("new", html.unescape(password)) == ASKS_FOR_PASSWORD
     assert await roles_of(store, "new") == (Role.OPERATOR,)
     assert password not in (await admin.get("/console/users/new")).text
     [entry] = await audited(store, "user.create")
@@ -159,14 +158,14 @@ async def test_disabled_user_cannot_sign_in_until_enabled(
 
 
 async def test_reset_password_is_shown_once(admin: Visitor, log_in: Callable[..., Any]) -> None:
-    assert "a new password once" in words((await admin.get("/console/users/ada/password")).text)
+    assert "a temporary password once" in words((await admin.get("/console/users/ada/password")).text)
 
     answer = await admin.post("/console/users/ada/password")
 
     [password] = _SECRET.findall(answer.text)
     assert "location" not in answer.headers
     assert await log_in("ada") == 401
-    assert await log_in("ada", html.unescape(password)) == 303
+    assert await log_in("ada", html.unescape(password)) == ASKS_FOR_PASSWORD
     assert password not in (await admin.get("/console/users/ada")).text
 
 
@@ -215,13 +214,13 @@ async def test_last_administrator_cannot_be_removed(admin: Visitor, store: Store
     assert (await admin.get("/console/users")).status_code == 200
 
 
-async def test_account_from_the_settings_cannot_be_edited(admin: Visitor, store: Store) -> None:
+async def test_account_from_the_settings_keeps_its_roles_and_cannot_be_deleted(admin: Visitor, store: Store) -> None:
     page = (await admin.get("/console/users/admin")).text
 
     assert "comes from the server's settings" in words(page)
-    assert "/console/users/admin/password" not in page
+    assert "/console/users/admin/roles" not in page
     assert "/console/users/admin/delete" not in page
-    for path, fields in (("roles", {"roles": "viewer"}), ("password", {}), ("delete", {"typed": "admin"})):
+    for path, fields in (("roles", {"roles": "viewer"}), ("delete", {"typed": "admin"})):
         answer = await admin.post(f"/console/users/admin/{path}", fields)
         assert answer.status_code == 409
         assert "Set by the server's settings" in words(answer.text)

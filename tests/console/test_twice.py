@@ -16,6 +16,8 @@ from litestar import Litestar
 
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.worker import exchange_call
 from leaseforge.model.jobs import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
@@ -107,7 +109,7 @@ def stored(redis_url: str) -> dict[str, Any]:
         kinds = pipeline.execute()
         for name, kind in zip(names, kinds, strict=True):
             if name.endswith(":meta"):  # of a queue's record only what people set: the rest counts time
-                pipeline.hmget(name, "paused", "paused_keys", *(setting.name for setting in SETTINGS))
+                pipeline.hmget(name, "paused", "paused_keys", "tokens", *(setting.name for setting in SETTINGS))
             elif ":bulk:" in name:  # what people do with an operation: how far it is it writes by itself
                 pipeline.hmget(name, "state", "run", "run_by", "ended_by")
             elif ":command:" in name:  # the word that stands: told again what it was told, a worker does nothing else
@@ -226,6 +228,7 @@ async def installation(store: Store, app: Litestar, redis_url: str) -> Installat
         role = Role.ADMIN if name == "root" else Role.VIEWER
         await store.run(create_account(name, password_hash=PASSWORD_HASH, roles=[role], origin="api"))
     await furnish(store)
+    await _add_debt(store)
     deleted = await store.run(enqueue_job(new_job("echo", queue="ready")))
     async with browser(app) as another, browser(app) as elsewhere, browser(app) as visitor:
         for each, name in ((another, "vera"), (elsewhere, "root"), (visitor, "root")):
@@ -257,6 +260,12 @@ async def installation(store: Store, app: Litestar, redis_url: str) -> Installat
         await _add_paused_operation(made, store, visitor)
         made.remember(redis_url, visitor)
     return made
+
+
+async def _add_debt(store: Store) -> None:
+    await store.run(configure_queue("tokens", {"rate": 1}))
+    await store.run(enqueue_job(new_job("echo", queue="tokens", cost=86_400)))
+    await store.run(exchange_call("tokens", run_id="w", number=1, lease_ms=3_600_000, want=1, settlements=()))
 
 
 async def _add_paused_operation(made: Installation, store: Store, visitor: Visitor) -> None:

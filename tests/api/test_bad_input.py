@@ -55,7 +55,7 @@ def nested(depth: int) -> str:
         ({"timeout_seconds": 0}, "timeout_seconds", "> 0"),
         ({"timeout_seconds": 0.0001}, "timeout_seconds", "from"),
         ({"timeout_seconds": 8 * 86_400}, "timeout_seconds", "604800"),
-        ({"durability": "wild"}, "durability", "one of local, journal, not 'wild'"),
+        ({"durability": "wild"}, "durability", "one of auto, local, replicated, journal, not 'wild'"),
         ({"retry_delay_seconds": -1}, "retry_delay_seconds", ">= 0"),
         ({"max_retry_delay_seconds": 1e12}, "max_retry_delay_seconds", "<="),
         ({"keep_result_seconds": 0}, "keep_result_seconds", ">= 1"),

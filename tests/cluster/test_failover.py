@@ -12,22 +12,29 @@ from itertools import pairwise
 
 import httpx
 import pytest
+import redis
 
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge.model.jobs import Durability, JobState
+from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
+from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.model.validation import new_job
+from leaseforge.store import replicas
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import connect_sync
 from tests.cluster.redis_cluster import Node
+from tests.cluster.replicated_redis import wait_for_replicas
 from tests.cluster.resharding import move_slot
 from tests.cluster.topologies import Topology, cluster_topology, paused, sentinel_topology
 from tests.console.browsing import Visitor, words
 from tests.support.audit import audit_all
 from tests.support.leaseforge_processes import ADMIN, PASSWORD, start_api_server, start_worker
+from tests.support.live_queue import LiveQueue
 from tests.support.processes import StartProcess
-from tests.support.waiting import eventually
+from tests.support.waiting import eventually, eventually_sync
 
 QUEUE = "flow"
 PAYLOAD = "x" * 40_000
@@ -39,7 +46,7 @@ MAX_LAG_S = 2
 class Load:
     """A blocking and an asyncio producer. `accepted` has the time at which each job was acknowledged."""
 
-    def __init__(self, url: str, durability: Durability) -> None:
+    def __init__(self, url: str, durability: str = "auto") -> None:
         self.url = url
         self.durability = durability
         self.accepted: dict[str, float] = {}
@@ -67,10 +74,10 @@ class Load:
         await eventually(lambda: all(self.counts[kind] - before[kind] >= count / 2 for kind in before), within_s=40)
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
+    async def running(self, warm_up_jobs: int = WARM_UP_JOBS) -> AsyncIterator[None]:
         producers = asyncio.gather(*(self.produce(kind) for kind in self.counts))
         try:
-            await self.wait_for_jobs(WARM_UP_JOBS)
+            await self.wait_for_jobs(warm_up_jobs)
             yield
             await self.wait_for_jobs()
         finally:
@@ -94,7 +101,8 @@ class Load:
 def topology(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Topology]:
     folder = tmp_path_factory.mktemp("topology")
     config = {"min-replicas-to-write": "1", "min-replicas-max-lag": str(MAX_LAG_S)}
-    with cluster_topology(folder, QUEUE) if request.param == "cluster" else sentinel_topology(folder, config) as made:
+    is_cluster = request.param == "cluster"
+    with cluster_topology(folder, QUEUE, config) if is_cluster else sentinel_topology(folder, config) as made:
         yield made
 
 
@@ -158,11 +166,56 @@ async def test_clients_find_the_primary_while_the_first_sentinel_hangs(topology:
     assert len(audit_all(topology.primary.client, QUEUE).records) == 2
 
 
+@pytest.mark.parametrize("topology", ["sentinel"], indirect=True)
+async def test_running_clients_lose_no_job_when_sentinel_replaces_a_running_primary(
+    topology: Topology, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(replicas, "_NEAR_S", 60.0)  # also on a busy machine
+    wait_for_replicas(topology.primary, 2)
+    load, first = Load(topology.url), parse_redis_url(topology.url).hosts[0]
+
+    with redis.Redis(*first) as sentinel:
+        async with load.running(warm_up_jobs=20):
+            await eventually(lambda: _start_failover(sentinel), within_s=30, every_s=0.2)
+            promoted = await eventually(topology.promoted, within_s=30)
+            await eventually(lambda: "+switch-master" in topology.sentinels[0].output(), within_s=30)
+
+    assert load.accepted.keys() <= audit_all(promoted.client, QUEUE).records.keys()
+
+
+def _start_failover(sentinel: redis.Redis) -> bool:
+    with suppress(redis.ResponseError):  # it has not yet heard from a replica
+        return bool(sentinel.execute_command("SENTINEL", "FAILOVER", "jobs"))
+    return False
+
+
+@pytest.mark.parametrize("topology", ["cluster"], indirect=True)
+def test_a_follow_up_stays_in_the_outbox_until_a_replica_of_its_queue_has_it(topology: Topology) -> None:
+    follow_up = new_job("echo", queue=QUEUE)
+    for node in topology.cluster.nodes:
+        wait_for_replicas(node, 1)
+    with LiveQueue(topology.url, "flow.next") as parents, connect_sync(topology.url, retry_s=0.0) as worker:
+        parents.add()
+        parents.settle(parents.claim_one(), Outcome.COMPLETE, follow_ups=[follow_up])
+        with paused(*(replica.pid for replica in topology.replicas)):
+            assert worker.run(forward_follow_ups(parents.name)).left == 1
+            os.kill(topology.primary.pid, signal.SIGKILL)
+
+        def has_forwarded() -> bool:
+            with suppress(StoreUnavailable):
+                return not worker.run(forward_follow_ups(parents.name)).left
+            return False
+
+        eventually_sync(has_forwarded, within_s=60, every_s=0.2)
+
+    assert audit_all(topology.promoted().client, QUEUE).records.keys() == {follow_up.id}
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("fault", ["killed", "paused"])
 @pytest.mark.parametrize("topology", ["sentinel", "cluster"], indirect=True)
-async def test_a_failover_loses_no_replicated_job(topology: Topology, console: Visitor, fault: str) -> None:
-    load = Load(topology.url, Durability.REPLICATED)
+async def test_a_failover_loses_no_accepted_job(topology: Topology, console: Visitor, fault: str) -> None:
+    load = Load(topology.url)
     async with load.running():
         with failed_primary(topology, fault):
             during = await console.get(f"/console/queues/{QUEUE}")
@@ -173,10 +226,10 @@ async def test_a_failover_loses_no_replicated_job(topology: Topology, console: V
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("durability", [Durability.LOCAL, Durability.REPLICATED])
+@pytest.mark.parametrize("durability", ["local", "auto"])
 @pytest.mark.parametrize("topology", ["sentinel"], indirect=True)
 async def test_only_local_jobs_accepted_while_replicas_lag_are_lost(
-    topology: Topology, console: Visitor, durability: Durability
+    topology: Topology, console: Visitor, durability: str
 ) -> None:
     load, primary = Load(topology.url, durability), topology.primary
     async with load.running():
@@ -197,7 +250,7 @@ async def test_only_local_jobs_accepted_while_replicas_lag_are_lost(
 
     lost = await load.find_lost_jobs(promoted)
     assert lost <= at_risk
-    assert bool(lost) == (durability is Durability.LOCAL)
+    assert bool(lost) == (durability == "local")
     await wait_for_text(console, "failed over to a replica and lost writes")
     page = await console.text("/console/system")
     reported = int(found[1].replace(",", "")) if (found := re.search(r"at least ([\d,]+) job", page)) else 0
@@ -216,7 +269,7 @@ async def test_only_local_jobs_accepted_while_replicas_lag_are_lost(
 async def test_a_slot_move_loses_no_job_and_is_no_failover(topology: Topology, console: Visitor) -> None:
     assert topology.cluster is not None
     target = next(node for node in topology.cluster.nodes if node is not topology.primary)
-    load = Load(topology.url, Durability.LOCAL)
+    load = Load(topology.url)
     async with load.running():
         await move_slot(topology.cluster, QUEUE, target)
 

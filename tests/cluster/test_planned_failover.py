@@ -134,19 +134,19 @@ def send_cluster_failover(cluster):
 
 
 @pytest.mark.parametrize(
-    ("kind", "change_primary", "is_safe"),
+    ("kind", "change_primary"),
     [
-        ("address", demote_behind_the_address, True),
-        ("sentinel", patch_the_primary, True),
-        pytest.param("sentinel", patch_all_machines, True, marks=pytest.mark.soak),
-        pytest.param("sentinel", replace_the_primary, True, marks=pytest.mark.soak),
-        pytest.param("sentinel", send_sigterm, True, marks=pytest.mark.soak),
-        pytest.param("sentinel", send_sentinel_failover, False, marks=pytest.mark.soak),
-        pytest.param("sentinel", pause_writes_and_fail_over, False, marks=pytest.mark.soak),
-        pytest.param("cluster", send_cluster_failover, True, marks=pytest.mark.soak),
+        ("address", demote_behind_the_address),
+        ("sentinel", patch_the_primary),
+        pytest.param("sentinel", patch_all_machines, marks=pytest.mark.soak),
+        pytest.param("sentinel", replace_the_primary, marks=pytest.mark.soak),
+        pytest.param("sentinel", send_sigterm, marks=pytest.mark.soak),
+        pytest.param("sentinel", send_sentinel_failover, marks=pytest.mark.soak),
+        pytest.param("sentinel", pause_writes_and_fail_over, marks=pytest.mark.soak),
+        pytest.param("cluster", send_cluster_failover, marks=pytest.mark.soak),
     ],
 )
-def test_work_goes_on_without_a_restart(kind, change_primary, is_safe, request, processes, tmp_path):
+def test_work_goes_on_without_a_restart(kind, change_primary, request, processes, tmp_path):
     redis = request.getfixturevalue(kind)
     installation = Installation(redis.url, processes, tmp_path)
 
@@ -154,9 +154,9 @@ def test_work_goes_on_without_a_restart(kind, change_primary, is_safe, request, 
         change_primary(redis)
 
     print(f"\n{change_primary.__name__}: {installation.describe()}")
-    assert installation.lost_leases == []
-    if is_safe:
-        assert (installation.lost, installation.repeated) == ([], [])
+    assert (installation.lost, installation.lost_leases) == ([], [])
+    if change_primary not in (send_sentinel_failover, pause_writes_and_fail_over):  # these can lose a completion
+        assert installation.repeated == []
 
 
 def test_gateway_and_journal_writer_follow_the_address(address, postgres, processes):

@@ -90,7 +90,7 @@ async def test_a_stalled_replica_leaves_the_outcome_open_and_the_same_request_fi
     job = a_job()
     async with connect(primary.url) as store:
         with stalled(pair[1]):
-            with pytest.raises(StoreUnavailable, match="0 of 1 replicas"):
+            with pytest.raises(StoreUnavailable, match="no replica confirmed"):
                 await store.run(enqueue_job(job))
 
             local = await store.run(enqueue_job(replace(job, durability=Durability.LOCAL)))
@@ -105,7 +105,7 @@ def test_a_stalled_replica_leaves_the_outcome_open_for_sync_programs_too(
 ) -> None:
     job = a_job()
     with connect_sync(primary.url) as store:
-        with stalled(pair[1]), pytest.raises(StoreUnavailable, match="unknown"):
+        with stalled(pair[1]), pytest.raises(StoreUnavailable, match="may have it"):
             store.run(enqueue_job(job))
         again = store.run(enqueue_job(job))
 
@@ -122,7 +122,7 @@ async def test_a_repeat_on_a_new_connection_still_waits_for_the_replica(
             await store.run(enqueue_job(replace(job, durability=Durability.LOCAL)))
             await store.aclose()
 
-            with pytest.raises(StoreUnavailable, match="0 of 1 replicas"):
+            with pytest.raises(StoreUnavailable, match="no replica confirmed"):
                 await store.run(enqueue_job(job))
 
 

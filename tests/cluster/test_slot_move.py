@@ -123,7 +123,7 @@ async def test_a_replicated_call_finds_the_node_a_slot_has_moved_to(cluster: Own
             pass
         cluster.end_move(QUEUE, target)
 
-        with pytest.raises(StoreUnavailable, match="0 of 1 replicas"):
+        with pytest.raises(StoreUnavailable, match="no replica confirmed"):
             await store.run(enqueue_job(job))
 
     assert job.id in audit_all(target.client, QUEUE).records

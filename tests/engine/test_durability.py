@@ -57,7 +57,7 @@ class Consumer(threading.Thread):
 
 @pytest.mark.one_server
 def test_a_short_timeout_does_not_end_the_wait_for_a_replica(live_queue: LiveQueue) -> None:
-    with Client(live_queue.url, timeout=1) as client, pytest.raises(ReplicasUnavailable, match="0 of 1 replicas"):
+    with Client(live_queue.url, timeout=1) as client, pytest.raises(ReplicasUnavailable, match="no replica confirmed"):
         client.enqueue("work", queue=live_queue.name, durability="replicated")
 
 

@@ -13,7 +13,7 @@ from typing import Any
 import leaseforge_worker.worker as worker_module
 from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.async_store import Store
-from leaseforge.store.call import Call, Pause, Pipeline, Plan, PlanItem, Replicated
+from leaseforge.store.call import Call, Pause, Pipeline, Plan, PlanItem
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.main import main
 
@@ -43,8 +43,6 @@ def names_of(step: PlanItem | Call[Any]) -> list[str]:
             return [step.script.name]
         case Pipeline():
             return [call.script.name for call in step.calls]
-        case Replicated():
-            return [step.call.script.name]
         case Pause():
             return []
 

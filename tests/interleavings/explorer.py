@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar, overload
 
 from leaseforge.model.errors import LeaseforgeError, StoreError
-from leaseforge.store.call import Call, Pause, Pipeline, Plan, PlanItem, Replicated
+from leaseforge.store.call import Call, Pause, Pipeline, Plan, PlanItem
 from leaseforge.store.sync_store import SyncStore
 
 T = TypeVar("T")
@@ -74,8 +74,6 @@ class TurnStore:
         match step:
             case Call():
                 return await Turn(step, opens)
-            case Replicated():
-                return await Turn(step.call, opens)
             case Pipeline():
                 # A pipeline is not atomic: other clients' calls may come between its parts.
                 return [await Turn(call, opens and not at) for at, call in enumerate(step.calls)]

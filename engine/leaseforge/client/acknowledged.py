@@ -10,9 +10,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple, Self
 
+from msgspec import UnsetType
+
 from leaseforge.core.transitions.enqueue import MakeCall, enqueue_call, enqueue_jobs
 from leaseforge.model.errors import StoreFull
-from leaseforge.model.jobs import Durability, Enqueued, NewJob, ResultCode
+from leaseforge.model.jobs import AUTO_DURABILITY, Durability, Enqueued, NewJob, ResultCode
 from leaseforge.store.call import Plan
 
 REMEMBER_S = 600
@@ -25,7 +27,7 @@ MAX_STREAMED_JOBS = 100_000
 class _Key(NamedTuple):
     queue: str
     id: str
-    durability: Durability
+    durability: Durability | UnsetType
     """A repeat that asks for more durability must reach Redis."""
 
 
@@ -76,7 +78,8 @@ class AcknowledgedJobs:
 
     def forget_job(self, job_id: str) -> None:
         """The program deletes this job, so a repeat must store it again."""
-        self._forget(_Key(queue, job_id, durability) for queue in self._queues.copy() for durability in Durability)
+        durabilities = (AUTO_DURABILITY, *Durability)
+        self._forget(_Key(queue, job_id, durability) for queue in self._queues.copy() for durability in durabilities)
 
     def forget_queues(self, *queues: str) -> None:
         """The program deletes unknown waiting jobs of these queues, or of any if none is named."""

@@ -298,7 +298,7 @@ class StoreReadOnly(StoreUnavailable):
 
 
 class ReplicasUnavailable(StoreUnavailable):
-    """Redis responds, but too few of its replicas are in sync for this write."""
+    """Redis responds, but too few of its replicas are in sync for this write. The primary may have stored it."""
 
 
 class JournalLate(StoreUnavailable):

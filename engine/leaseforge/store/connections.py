@@ -148,6 +148,12 @@ def check_redis_py(address: RedisUrl) -> None:
         )
 
 
+def take_connection(client: Client) -> Any:
+    """Takes a connection from the pool of a client for one server. For an asyncio client, await the result."""
+    pool = client.connection_pool
+    return pool.get_connection() if redis.VERSION[:2] >= (5, 3) else pool.get_connection("EVALSHA")
+
+
 def with_sentinels(client: Client) -> list[Client]:
     """Returns the client and its clients for Sentinels, which closing it leaves open."""
     pool = getattr(client, "connection_pool", None)

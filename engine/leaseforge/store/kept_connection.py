@@ -6,12 +6,13 @@ The pool still creates, checks and closes them.
 import os
 import threading
 import time
+from collections.abc import Callable
 from typing import Any
 
 import hiredis
 from redis.exceptions import BusyLoadingError, ResponseError
 
-from leaseforge.store.connections import Client
+from leaseforge.store.connections import Client, take_connection
 
 _RECENT_S = 0.05
 _SHORT_LOAD_S = 2.0
@@ -43,6 +44,25 @@ class KeptConnections:
         finally:
             self._idle.append(connection)
 
+    async def take(self) -> Any:
+        """Returns a checked connection for several commands. Pass it to `give_back` afterwards."""
+        pool = self._client.connection_pool
+        if not self._idle:
+            return await pool.get_connection()
+        connection = self._idle.pop()
+        try:
+            if connection.should_reconnect():
+                await connection.disconnect()
+            await pool.ensure_connection(connection)
+        except BaseException:
+            self._idle.append(connection)
+            raise
+        return connection
+
+    async def give_back(self, connection: Any) -> None:
+        """Takes back a connection that is closed or has no unread reply."""
+        self._idle.append(connection)
+
     async def release(self) -> None:
         """Returns the idle connections to the pool."""
         while self._idle:
@@ -63,6 +83,21 @@ class KeptConnections:
             raise
         self._loading_since = None
         return reply
+
+
+class PooledConnections:
+    """Lends connections as `KeptConnections` does, for an asyncio client that keeps none."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+
+    async def take(self) -> Any:
+        """Returns a checked connection."""
+        return await take_connection(self._client)
+
+    async def give_back(self, connection: Any) -> None:
+        """Returns the connection to the pool."""
+        await self._client.connection_pool.release(connection)
 
 
 class SyncKeptConnection:
@@ -93,6 +128,17 @@ class SyncKeptConnection:
             if self._connection is not None and not isinstance(error, ResponseError):
                 self._connection.disconnect()
             raise
+        finally:
+            self._busy.release()
+
+    def lend(self, use: Callable[[Any], None]) -> bool:
+        """Calls `use` with the connection, which must leave no reply unread. Returns False if it is busy."""
+        if not self._busy.acquire(blocking=False):
+            return False
+        try:
+            use(self._checked())
+            self._trusted_until = time.monotonic() + self._trusted_s
+            return True
         finally:
             self._busy.release()
 

@@ -1,13 +1,10 @@
-"""Reads the replies that need more than `Call.read`: keys of a wrong type, and the confirmations of replicas."""
+"""Explains the error of a script that has met a key of a wrong type."""
 
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Any
 
-from leaseforge.model.errors import ReplicasUnavailable, ScriptFault, StoreUnsuitable, WrongKeyType
-from leaseforge.store.call import Call, Replicated
-from leaseforge.store.retry import is_retryable
-
-T = TypeVar("T")
+from leaseforge.model.errors import ScriptFault, WrongKeyType
+from leaseforge.store.call import Call
 
 
 def is_wrong_type(fault: ScriptFault) -> bool:
@@ -31,33 +28,3 @@ def wrong_type_error(call: Call[Any], types: Sequence[bytes]) -> WrongKeyType:
         f"another program has written to {where}. Delete or rename the key, "
         "and let the program use another Redis database"
     )
-
-
-def split_replicated(replies: Sequence[Any]) -> tuple[Any, int]:
-    """Returns the reply of a `Replicated` call and the number of confirmations.
-
-    Raises errors unchanged. redis-py would put a text before the error code, which decides about a retry.
-    Raises StoreUnsuitable if the server blocks WAIT, as some managed services do.
-    """
-    *writes, confirmed = replies
-    for reply in writes:
-        if isinstance(reply, Exception):
-            raise reply
-    if isinstance(confirmed, Exception):
-        if is_retryable(confirmed):
-            raise confirmed
-        raise StoreUnsuitable(
-            'Redis refuses the command WAIT, which durability "replicated" needs. The primary has the job, '
-            'but no replica confirmed it. Allow WAIT, or use durability "journal" or "local"'
-        ) from confirmed
-    return writes[0], confirmed
-
-
-def read_confirmed(item: Replicated[T], reply: Any, confirmed: int) -> T:
-    """Returns the result of the call. Raises ReplicasUnavailable if too few replicas confirmed the writes."""
-    if confirmed < item.replicas:
-        raise ReplicasUnavailable(
-            f"{confirmed} of {item.replicas} replicas confirmed the write within {item.timeout_ms} ms. Its outcome is "
-            "unknown. Repeat the same request: it takes effect once"
-        )
-    return item.call.read(reply)

@@ -51,6 +51,14 @@ _RETRYABLE = (
 )
 
 
+class UnconfirmedWrite(faults.ResponseError):
+    """Too few replicas have confirmed a write. With `needs_retry`, only another try can tell whether that matters."""
+
+    def __init__(self, *, needs_retry: bool) -> None:
+        super().__init__("NOREPLICAS confirmed the write")
+        self.needs_retry = needs_retry
+
+
 def is_retryable(error: Exception) -> bool:
     """Returns whether the same call may succeed a little later."""
     if isinstance(error, faults.AuthenticationError | faults.NoPermissionError):
@@ -147,6 +155,11 @@ def to_store_error(error: Exception) -> LeaseforgeError:
         return StoreReadOnly(
             "Redis is read-only: its address leads to a replica. Finish the failover, or use the primary's address"
         )
+    if isinstance(error, UnconfirmedWrite):
+        return ReplicasUnavailable(
+            "no replica confirmed the write in time. The primary may have it, but a failover would lose it. "
+            "Repeat the call with the same idempotency key: it takes effect once"
+        )
     if str(error).startswith("NOREPLICAS"):
         return ReplicasUnavailable(f"Redis rejects writes: {error}")
     if is_connection_limit(error):
@@ -175,6 +188,8 @@ class Retries:
 
     def pause_after(self, error: Exception) -> float | None:
         """Seconds to wait before the next try, or None to give up."""
+        if isinstance(error, UnconfirmedWrite) and error.needs_retry:
+            return 0.0
         if not self._retry_s or not is_retryable(error):
             return None
         pause_s = self._delays.next_s()

@@ -76,6 +76,10 @@ class _Search:
     def read_reply(self, sentinel: Any, primaries: Any) -> tuple[str, int] | None:
         """Returns the primary from the reply of SENTINEL MASTERS, or skips the Sentinel."""
         state = primaries.get(self._service)
+        # After its election, a Sentinel promotes a replica, but names the former primary until the failover ends.
+        if state and state.get("failover-state", "wait_start") != "wait_start":
+            self.skip(sentinel, "a failover is in progress")
+            return None
         if state and self._manager.check_master_state(state, self._service):
             return state["ip"], state["port"]
         self.skip(sentinel, "the primary is down" if state else "unknown service")

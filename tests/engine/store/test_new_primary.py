@@ -8,7 +8,7 @@ import pytest
 
 from leaseforge import AsyncClient, Client
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.model.errors import ReplicasUnavailable, StoreReadOnly, StoreUnavailable
+from leaseforge.model.errors import StoreReadOnly, StoreUnavailable
 from leaseforge.model.validation import new_job
 from leaseforge.store import base_store, kept_connection, subscriptions
 from leaseforge.store.async_store import connect
@@ -83,12 +83,13 @@ async def test_a_write_that_no_replica_confirms_is_repeated_on_the_new_primary(k
         first = asyncio.create_task(store.run(enqueue(durability="replicated")))
         await eventually(lambda: site.old.client.zcard(READY))
         site.proxy.target = ("127.0.0.1", site.new.port)
-        with pytest.raises(ReplicasUnavailable):
+        await eventually(lambda: site.new.client.zcard(READY))
+        with pytest.raises(StoreUnavailable, match="no replica confirmed"):
             await first
 
         await store.run(enqueue())
 
-    assert site.new.client.zcard(READY) == 1
+    assert site.new.client.zcard(READY) == 2
 
 
 async def test_a_blocking_wait_follows(site):

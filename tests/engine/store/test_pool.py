@@ -224,7 +224,7 @@ def test_a_bulk_travels_in_calls_of_bounded_count_and_bytes(sizes: list[int], ch
             count = len(step.rest) // len(step.script.header.repeated) if step.rest else 0
             if count:
                 sent.append(count)
-            step = plan.send(step.read((0, 1_700_000_000_000) if count else (None, [])))
+            step = plan.send(step.read((0, 1_700_000_000_000) if count else (None, [], 0)))
 
     assert sent == chunks
     assert len(ended.value.value) == len(sizes)

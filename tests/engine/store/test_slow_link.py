@@ -16,7 +16,7 @@ from leaseforge.model.errors import ReplicasUnavailable, StoreUnavailable
 from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.model.validation import new_job
 from leaseforge.store import connections, timeouts
-from leaseforge.store.call import Replicated
+from leaseforge.store.call import ReplicaWait, replicated
 from leaseforge.store.timeouts import Timeouts
 from tests.engine.store.any_store import open_store
 from tests.support.proxy import Proxy, calls_of, every_third
@@ -161,12 +161,12 @@ async def test_a_large_call_is_freed_without_the_garbage_collector(door, live_qu
 
 async def test_a_large_replicated_call_reaches_its_wait(kind, live_queue, proxy):
     def plan():
-        yield from Replicated(enqueue_call(live_queue.name, [large_job(MB, live_queue.name)]), timeout_ms=10)
+        yield from replicated(enqueue_call(live_queue.name, [large_job(MB, live_queue.name)]), ReplicaWait.REQUIRED)
 
     live_queue.add()
     proxy.bits_per_s = 10 * MB
     async with aclosing(open_store(kind, proxy.url(live_queue.url), retry_s=0.1, timeout_s=0.5)) as store:
-        with pytest.raises(ReplicasUnavailable, match="0 of 1 replicas"):
+        with pytest.raises(ReplicasUnavailable, match="no replica confirmed"):
             await store.run(plan())
 
 

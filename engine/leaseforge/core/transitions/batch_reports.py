@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from leaseforge.model.errors import StoreError
-from leaseforge.store.call import Arg, Call, Plan, script_call
+from leaseforge.store.call import Arg, Call, Plan, ReplicaWait, replicated, script_call
 
 _PAGE = 200
 _MAX_PAGES = 50
@@ -35,14 +35,14 @@ def home_of(batch: str) -> str:
     return batch.partition("/")[0]
 
 
-def report_batch(queue: str, batch: str) -> Plan[None]:
+def report_batch(queue: str, batch: str, wait: ReplicaWait | None = None) -> Plan[None]:
     """Reports one batch now.
 
     After adding members to `queue`, call it before you give up your own count. Otherwise the batch may end too early.
     """
     if home_of(batch) != queue:
         reports = yield from read_reports_call(queue, batch)
-        yield from receive_reports_call(home_of(batch), queue, reports)
+        yield from replicated(receive_reports_call(home_of(batch), queue, reports), wait)
 
 
 def report_batches(queue: str) -> Plan[int]:
@@ -59,7 +59,7 @@ def report_batches(queue: str) -> Plan[int]:
             by_home.setdefault(home_of(report.batch), []).append(report)
         for home, reports in by_home.items():
             try:
-                answers = yield from receive_reports_call(home, queue, reports)
+                answers = yield from replicated(receive_reports_call(home, queue, reports), ReplicaWait.IN_CLUSTER)
             except StoreError as error:
                 failure = error
                 answers = ["failed"] * len(reports)

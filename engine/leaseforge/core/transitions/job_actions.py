@@ -4,7 +4,7 @@ A function that ends in `_call` runs one script on a queue. The others find the 
 `store.run(retry_job(job_id, action_id="1"))`.
 
 `action_id` identifies the operator's action. Repeating a request with the same `action_id` changes nothing and returns
-already_done.
+already_done. An action waits for a replica, so that a failover does not undo it.
 """
 
 import time
@@ -31,7 +31,7 @@ from leaseforge.model.jobs import JobState, ResultCode, Seconds, to_ms
 from leaseforge.model.steps import StepNotFound, step_selector
 from leaseforge.model.validation import check_action_id, check_replay
 from leaseforge.observability import tracing
-from leaseforge.store.call import Arg, Call, Plan, script_call
+from leaseforge.store.call import Arg, Call, Plan, replicated, script_call
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,7 +262,7 @@ def act_on_job(
     """
     for job in (yield from find_jobs_by_id(job_id, queue, content=False, with_deleted=with_deleted)):
         started_ns = time.time_ns()
-        result = yield from act(job.queue, job_id)
+        result = yield from replicated(act(job.queue, job_id))
         tracing.record_transitions(result.transitions, since_ns=started_ns)
         if result.answer is ResultCode.CONFLICT and result.holder:
             raise UniqueKeyTaken(job_id, result.holder)

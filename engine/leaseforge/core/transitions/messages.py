@@ -10,7 +10,7 @@ from leaseforge.core.transitions.job_actions import ActionResult, cancel_call
 from leaseforge.core.transitions.steps import receive_replies_call
 from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from leaseforge.model.jobs import JobState, ResultCode
-from leaseforge.store.call import Call, Pipeline, Plan
+from leaseforge.store.call import Call, Pipeline, Plan, ReplicaWait, replicated
 
 REPLY, CANCEL = "reply:", "cancel:"
 _WAITING = (JobState.READY, JobState.SCHEDULED, JobState.RETRYING)
@@ -74,7 +74,8 @@ def _cancel(queue: str, messages: list[Message], states: Sequence[JobState] = ()
 
 def _cancel_call(queue: str, message: Message, states: Sequence[JobState] = ()) -> Call[ActionResult]:
     interrupt = message.outcome != b"later"
-    return cancel_call(queue, message.child, action_id=message.id, allowed_states=states, interrupt=interrupt)
+    call = cancel_call(queue, message.child, action_id=message.id, allowed_states=states, interrupt=interrupt)
+    return replicated(call, ReplicaWait.IN_CLUSTER)
 
 
 def _reply(queue: str, messages: list[Message]) -> Plan[_Results]:

@@ -1,6 +1,7 @@
 """Actions of operators on queues: pause, resume, purge, configure and forgive a debt.
 
 A function that ends in `_call` runs one script. The others check their arguments and raise errors.
+Each waits for a replica, so that a failover does not undo it.
 """
 
 from collections.abc import Mapping
@@ -21,7 +22,7 @@ from leaseforge.model.mistakes import warn
 from leaseforge.model.queue_limits import LIMIT_NAMES, check_limits
 from leaseforge.model.schedule import to_unix_ms
 from leaseforge.model.validation import check_key, check_queue_name, check_reason
-from leaseforge.store.call import Call, Plan, read_result_code, script_call
+from leaseforge.store.call import Call, Plan, read_result_code, replicated, script_call
 
 _MAX_HOLD_CALLS = 1000
 """A pause looks at the first 200,000 ready jobs, so that it ends within seconds. Claims hold the others."""
@@ -135,10 +136,10 @@ def pause_queue(
         until_ms = to_unix_ms(until, "until")
         check_pause_end(until_ms, (yield from get_queue(queue)).as_of_ms)
     if key is None:
-        result = yield from pause_call(queue, until_ms, user, may_shorten=may_shorten, reason=reason)
+        result = yield from replicated(pause_call(queue, until_ms, user, may_shorten=may_shorten, reason=reason))
         return _check_found(queue, result)
     call = pause_key_call(queue, check_key(key), until_ms, user, may_shorten=may_shorten, reason=reason)
-    result = _check_found(queue, (yield from call))
+    result = _check_found(queue, (yield from replicated(call)))
     if result is ResultCode.REFUSED:
         message = f"cannot be paused: {queue} has {limits.MAX_PAUSED_KEYS} paused keys. Resume one, or pause the queue"
         raise BadInput([FieldProblem("key", message)])
@@ -152,7 +153,7 @@ def pause_queue(
 def resume_queue(queue: str, *, key: str | None = None) -> Plan[ResultCode]:
     """Ends the pause of a queue or of one of its keys: ok or already_done. Raises BadInput, QueueNotFound."""
     name = check_queue_name(queue)
-    result = yield from (resume_call(name) if key is None else resume_key_call(name, check_key(key)))
+    result = yield from replicated(resume_call(name) if key is None else resume_key_call(name, check_key(key)))
     return _check_found(queue, result)
 
 
@@ -178,7 +179,7 @@ def purge_dead_jobs(queue: str, *, before_ms: int, options: DeleteOptions = REST
     total = restorable = skip = 0
     while True:
         call = purge_dead_call(queue, before_ms=before_ms, skip=skip, options=options)
-        removed, entries, new_restorable, kept = yield from call
+        removed, entries, new_restorable, kept = yield from replicated(call)
         skip += kept
         restorable += new_restorable
         total += removed
@@ -193,7 +194,7 @@ def configure_queue(queue: str, changes: Mapping[str, float | None]) -> Plan[Res
     """
     call = configure_call(queue, changes)
     yield from register_queue(queue)
-    if (yield from call):
+    if (yield from replicated(call)):
         warn(f"The burst of queue {queue} has no effect, because the queue has no rate. Set its rate too")
     # A queue takes the setting of the journal only when it exists.
     yield from register_queue(queue, after_first_job=True)
@@ -211,7 +212,7 @@ def configure_call(queue: str, changes: Mapping[str, float | None]) -> Call[bool
 def forgive_debt(queue: str, *, key: str | None = None) -> Plan[ResultCode]:
     """Forgives the debt of a queue or of one of its keys: ok or already_done. Raises BadInput, QueueNotFound."""
     call = forgive_debt_call(check_queue_name(queue), "" if key is None else check_key(key))
-    return _check_found(queue, (yield from call))
+    return _check_found(queue, (yield from replicated(call)))
 
 
 def forgive_debt_call(queue: str, key: str = "") -> Call[ResultCode]:
@@ -222,9 +223,8 @@ def forgive_debt_call(queue: str, key: str = "") -> Call[ResultCode]:
 def _purge_pass(queue: str, sequence: int, as_of_ms: int, options: DeleteOptions) -> Plan[Purged]:
     removed, restorable, score, skip = 0, 0, "-inf", 0
     while score:
-        chunk = yield from purge_call(
-            queue, sequence=sequence, as_of_ms=as_of_ms, score=score, skip=skip, options=options
-        )
+        call = purge_call(queue, sequence=sequence, as_of_ms=as_of_ms, score=score, skip=skip, options=options)
+        chunk = yield from replicated(call)
         restorable += chunk.restorable
         removed += chunk.removed
         score, skip = chunk.score, chunk.skip

@@ -1,13 +1,14 @@
 -- register_queue: adds a queue to the list of all queues
 --
--- Lists, lookups by job id and workers that serve all queues read this list. The reply has the layout version and
--- the published search fields, so that a producer needs no second call for them.
+-- Lists, lookups by job id and workers that serve all queues read this list. The reply has all else that a
+-- producer must know, so that it needs no second call.
 --
 -- keys queues, fields, schema
 -- ARGV[1] limit   int maximum number of queues
 -- ARGV[2] name    text the queue
 -- ARGV[3] version int layout version of the caller
--- returns the layout version or nil; the members and scores of `fields`, or refused (too many queues, other layout)
+-- returns the layout version or nil; the members and scores of `fields`, or refused (too many queues, other layout);
+-- 1 if the server has or recently had replicas, is part of a cluster, or hides its state, else 0
 -- flags allow-oom
 local function register_queue(K, A)
   local version = redis.call('GET', K.schema)
@@ -22,5 +23,8 @@ local function register_queue(K, A)
   end
   -- A damaged list of fields must not stop new jobs.
   local fields = redis.pcall('ZRANGE', K.fields, 0, -1, 'WITHSCORES')
-  return { version, fields.err and {} or fields }
+  local info = redis.pcall('INFO', 'replication', 'cluster')
+  local is_alone = type(info) == 'string' and string.find(info, 'repl_backlog_active:0', 1, true)
+    and not string.find(info, 'cluster_enabled:1', 1, true)
+  return { version, fields.err and {} or fields, is_alone and 0 or 1 }
 end

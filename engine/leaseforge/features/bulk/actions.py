@@ -44,7 +44,7 @@ from leaseforge.model.errors import (
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.query import MAX_QUERY_LENGTH
 from leaseforge.model.validation import queue_name_problem
-from leaseforge.store.call import Pipeline, Plan
+from leaseforge.store.call import Pipeline, Plan, ReplicaWait, replicated
 
 MAX_ID_BYTES = 64
 
@@ -70,7 +70,7 @@ def create_operation(operation_id: str, order: BulkRequest) -> Plan[BulkOperatio
         yield from get_queue(queue)
     if order.change.to_queue is not None:
         yield from get_queue(order.change.to_queue)
-    answer, own = yield from create_call(operation_id, request_fields(order), user=order.created_by)
+    answer, own = yield from replicated(create_call(operation_id, request_fields(order), user=order.created_by))
     if answer is ResultCode.REFUSED:
         refusal = TooManyOwnOperations if len(own) >= limits.MAX_OPERATIONS_OF_ONE else TooManyOperations
         raise refusal(own)
@@ -180,7 +180,8 @@ def _change_state(
         raise BulkNotFound(operation_id)
     if len(reason) > limits.MAX_REASON:
         raise BadInput([FieldProblem("reason", f"must have at most {limits.MAX_REASON} characters")])
-    answer, state, run = yield from change_state_call(operation_id, verb, user=user, reason=reason, fields=fields)
+    call = change_state_call(operation_id, verb, user=user, reason=reason, fields=fields)
+    answer, state, run = yield from replicated(call)
     if answer is ResultCode.NOT_FOUND:
         raise BulkNotFound(operation_id)
     if answer is ResultCode.CONFLICT:
@@ -193,7 +194,8 @@ def _halt(operation_id: str, run: int) -> Plan[BulkOperation]:
     operation = yield from get_operation(operation_id)
     if operation.state not in (BulkState.PAUSED, BulkState.ABORTED) or not operation.run:
         return operation
-    replies = yield from Pipeline([halt_call(queue, operation_id, run) for queue in operation.queues])
+    calls = [replicated(halt_call(queue, operation_id, run), ReplicaWait.IN_CLUSTER) for queue in operation.queues]
+    replies = yield from Pipeline(calls)
     if any(reply.result != ResultCode.OK for reply in replies):
         return operation
     return replace(

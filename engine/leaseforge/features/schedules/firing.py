@@ -12,7 +12,7 @@ from leaseforge.features.schedules.model import DELETE_UNDECLARED_AFTER, LATE_AF
 from leaseforge.model.errors import ScriptFault
 from leaseforge.model.jobs import to_ms
 from leaseforge.model.schedule import Schedule, due_times, from_unix_ms, has_same_times, latest_due_time, to_unix_ms
-from leaseforge.store.call import Plan
+from leaseforge.store.call import Plan, ReplicaWait, replicated
 
 
 def fire_due(queue: str, name: str, *, is_declared_here: bool, own_times: Schedule | None = None) -> Plan[str]:
@@ -68,14 +68,14 @@ def _skipped_times(info: ScheduleInfo) -> set[int]:
     return {to_unix_ms(run.due_at, "due_at") for run in info.runs if run.outcome == "skipped"}
 
 
-def record_run(info: ScheduleInfo, run: NewRun) -> Plan[str]:
+def record_run(info: ScheduleInfo, run: NewRun, wait: ReplicaWait | None = None) -> Plan[str]:
     """Records a run with its job. Returns its outcome, or `conflict` if the schedule has changed since `info`."""
     job = with_search_tags(info.job, (yield from register_queue(info.queue)))
     if info.when.overlap == "queue":
         job = replace(job, key=f"schedule:{info.name}", key_limit=1)
     if job.expires_ms and not run.is_manual:
         job = replace(job, expires_ms=None, expires_at=from_unix_ms(run.due_ms + job.expires_ms))
-    outcome, is_first = yield from fire_call(info.name, info.rev, info.when.overlap, job, run)
+    outcome, is_first = yield from replicated(fire_call(info.name, info.rev, info.when.overlap, job, run), wait)
     if is_first:
         yield from register_queue(info.queue, after_first_job=True)
     return outcome

@@ -12,7 +12,7 @@ from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import SYSTEM, worker_command_key, worker_key
 from leaseforge.model.schedule import to_unix_ms
-from leaseforge.store.call import Call, Plan, read_result_code, script_call
+from leaseforge.store.call import Call, Plan, read_result_code, replicated, script_call
 
 _pack = msgspec.msgpack.Encoder().encode
 
@@ -70,4 +70,4 @@ def command_worker(worker_id: str, command: str, *, until: datetime | None = Non
         read_result_code,
         **_worker_keys(worker_id),
     )
-    return (yield from call) is ResultCode.OK
+    return (yield from replicated(call)) is ResultCode.OK

@@ -8,6 +8,7 @@ from datetime import datetime
 
 from leaseforge.features.journal.lag import JournalLag
 from leaseforge.features.statistics.memory import MemoryUse
+from leaseforge.store.server_check import Finding, check_replicas
 from leaseforge.store.server_report import ServerReport, SlowCall
 from leaseforge_control.incidents.model import Incident
 from leaseforge_control.incidents.storage_rules import SEE_SYSTEM
@@ -37,6 +38,13 @@ class SystemPage:
     slow_calls: Sequence[SlowRow] | None
     memory_use: Sequence[MemoryUse] = ()
     python_version: str = platform.python_version()
+
+    @staticmethod
+    def check_failover(server: ServerReport) -> Finding | None:
+        """Says whether a failover can lose accepted jobs. None without replicas, or while Redis rejects writes."""
+        if server.role != "master" or not server.replicas or server.has_too_few_replicas:
+            return None
+        return check_replicas(server.replicas, server.replicas_in_sync, is_wait_refused=server.is_wait_refused)
 
 
 def system_page(snapshot: Snapshot, servers: Sequence[ServerReport], journal: JournalLag) -> SystemPage:

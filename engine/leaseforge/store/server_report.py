@@ -118,6 +118,7 @@ class ServerReport:
     replicas_in_sync: int | None = None
     """Known only if min-replicas-to-write is set."""
     has_too_few_replicas: bool = False
+    is_wait_refused: bool = False
 
 
 async def read_report(address: str, send: SendCommand) -> ServerReport:
@@ -167,7 +168,21 @@ async def read_report(address: str, send: SendCommand) -> ServerReport:
         promotion_id=_promotion_id(info),
         replicas_in_sync=in_sync,
         has_too_few_replicas=in_sync is not None and in_sync < int(required or 1),
+        is_wait_refused=await is_wait_refused(send, info),
     )
+
+
+async def is_wait_refused(send: SendCommand, info: Mapping[str, Any]) -> bool:
+    """Returns whether a primary with replicas refuses the command WAIT. Raises StoreUnavailable."""
+    if info.get("role") != "master" or not info.get("connected_slaves"):
+        return False
+    try:
+        await send("WAIT", 0, 1)
+    except CLIENT_ERRORS as error:
+        if isinstance(error, _REFUSALS) and not is_retryable(error):
+            return True
+        raise to_store_error(error) from error
+    return False
 
 
 async def read_replication(send: SendCommand) -> Replication | None:

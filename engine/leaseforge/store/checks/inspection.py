@@ -30,7 +30,7 @@ from leaseforge.store.server_check import (
     enforce,
     layout_call,
 )
-from leaseforge.store.server_report import REPLAY_PROBE, SendCommand
+from leaseforge.store.server_report import REPLAY_PROBE, SendCommand, is_wait_refused
 
 _ROUND_TRIPS = 5
 
@@ -73,7 +73,7 @@ async def _inspect_primary(
     store: Store, name: str, send: SendCommand, needed: Permissions, every_script: bool
 ) -> list[Finding]:
     info = await send("INFO")
-    found = list(check_info(info, store.address.kind))
+    found = list(check_info(info, store.address.kind, is_wait_refused=await is_wait_refused(send, info)))
     if found[0].check == "topology":
         return found
     address, queue = _locate(store, name)

@@ -137,3 +137,14 @@ def test_a_reason_that_is_too_long_changes_nothing(run):
 
     assert (ended.code, "--reason" in ended.err) == (ExitCode.USAGE, True)
     assert "ada" not in run("users", "list").out
+
+
+@pytest.mark.parametrize("command", [("password", "--generate"), ("roles", "--role", "viewer")])
+def test_a_single_sign_on_account_gets_no_password_and_no_roles(run, redis_url, command):
+    run("users", "create", "ada", "--role", "operator", "--generate")
+    with raw_client(redis_url) as raw:
+        raw.hset(keys.account("ada"), "origin", "oidc")
+
+    ended = run("users", command[0], "ada", *command[1:])
+
+    assert (ended.code, ended.out, "single sign-on" in ended.err) == (ExitCode.FAILED, "", True)

@@ -2,12 +2,14 @@
 
 import pytest
 
+from leaseforge_auth import keys
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Role, permissions_of
 from leaseforge_auth.accounts.declared import lock_removed_accounts
 from leaseforge_auth.accounts.store import change_account, create_account, declare_account
 from leaseforge_auth.tokens.api_tokens import ApiTokens, TokenKind
 from tests.console.conftest import PASSWORD, PASSWORD_HASH
+from tests.support.raw_client import raw_client
 
 MARK = "Cannot manage users or tokens"
 
@@ -30,6 +32,15 @@ async def test_a_service_token_that_lost_rights_is_marked_and_told_why(admin, to
     for path in ("/api/users/ada", f"/api/tokens/{token.id}"):
         answer = await admin.client.delete(path, headers={"Authorization": f"Bearer {token.text}"})
         assert "only while its creator is an active administrator" in answer.json()["detail"]
+
+
+async def test_a_creator_with_a_password_need_not_sign_in_to_keep_a_service_token_whole(store, token, redis_url):
+    with raw_client(redis_url) as raw:
+        raw.hset(keys.account("ada"), "last_login_at", 1)
+
+    identity, _ = await ApiTokens(store).identify(token.text)
+
+    assert identity.permissions == permissions_of([Role.ADMIN])
 
 
 async def test_a_service_token_does_not_get_the_queue_limit_of_its_creator(store, token):

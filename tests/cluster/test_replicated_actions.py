@@ -170,6 +170,7 @@ def test_each_end_of_access_waits(site, api):
         ("api_token_revoke", "DELETE", f"/api/tokens/{token['id']}", None),
         ("account_change", "POST", "/api/users/ada/logout", None),
         ("account_change", "PATCH", "/api/users/ada", {"disabled": True}),
+        ("account_change", "PATCH", "/api/users/ada", {"disabled": True}),  # a repeat, as after a 503
         ("account_delete", "DELETE", "/api/users/ada", None),
     ]:
         with site.expect_wait(script):

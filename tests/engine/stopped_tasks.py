@@ -30,8 +30,7 @@ else:
 # More time between the interruption and the kill, for busy machines.
 stopping.SHORT_GRACE_S = drain.SHORT_GRACE_S = 6.0
 drain._AFTER_DRAIN_S = 10.0
-threads, prefork = Celery("threads"), Celery("prefork")
-prefork.conf.worker_pool = "prefork"
+threads, prefork = Celery("threads", worker_pool="threads"), Celery("prefork")
 
 
 def note(text):

@@ -11,7 +11,7 @@ from django.conf import settings
 from leaseforge import Client, Steps, current_context, task
 from leaseforge.celery import Celery
 
-app = Celery("shop", task_default_queue="default", result_backend="redis://")
+app = Celery("shop", task_default_queue="default", result_backend="redis://", worker_pool="threads")
 settings.configure(LOGGING_CONFIG=None, TASKS={"default": {"BACKEND": "leaseforge.django.Backend", "QUEUES": []}})
 django.setup()
 

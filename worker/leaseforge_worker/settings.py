@@ -1,8 +1,8 @@
 """Settings of a worker process, read from the environment."""
 
 import re
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Container, Mapping
+from dataclasses import dataclass, replace
 from datetime import timedelta
 
 from leaseforge.model.config import boolean, declared_settings, redis_url_setting, seconds, setting, whole_number
@@ -11,6 +11,7 @@ from leaseforge.model.limits import CHUNK, MAX_BACKOFF_MS, MAX_LEASE_MS, MAX_MEM
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability.health_server import PreferredAddress, metrics_address_setting
 from leaseforge.observability.settings import ProcessSettings
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.queue_guards import QueueGuard, parse_guards
 from leaseforge_worker.queue_order import QueueSelection, parse_queues
 
@@ -129,6 +130,17 @@ class WorkerSettings(ProcessSettings):
             backoff_base_ms=max(1, round(self.retry_delay_s * 1000)),
             backoff_cap_ms=max(1, round(self.max_retry_delay_s * 1000)),
         )
+
+
+def with_declared_defaults(settings: WorkerSettings, tasks: Registry, *, given: Container[str]) -> WorkerSettings:
+    """Returns the settings with the defaults of the tasks' sources, except for the `given` fields. Raises TaskError."""
+    for source in tasks.sources:
+        source.check_defaults(list(tasks), has_concurrency="concurrency" in given)
+    if tasks.declared_concurrency and "concurrency" not in given:
+        settings = replace(settings, concurrency=tasks.declared_concurrency)
+    if tasks.declared_drain_s and "drain_s" not in given:
+        settings = replace(settings, drain_s=tasks.declared_drain_s)
+    return settings
 
 
 def program_settings(**given: object) -> WorkerSettings:

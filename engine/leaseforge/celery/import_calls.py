@@ -39,9 +39,8 @@ def defer_call(
 
     @cache
     def find_job() -> leaseforge.JobRef | str:
-        if workers_id is not None:
-            with suppress(leaseforge.JobNotFound):  # its result has expired
-                return leaseforge.default_client().job(workers_id).id
+        with suppress(leaseforge.JobNotFound):  # its result has expired, or the call has no `task_id`
+            return leaseforge.default_client().job(workers_id or id).id
         return variables.copy().run(send, copied["args"], copied["kwargs"])._ref
 
     deferred_calls[id] = find_job

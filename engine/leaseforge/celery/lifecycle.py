@@ -111,15 +111,6 @@ def _warn(app: "Celery") -> None:
     """Warns of what would otherwise differ from Celery in silence."""
     if app.conf.task_always_eager:
         logger.warning("the jobs of a worker ignore task_always_eager")
-    tasks = app.tasks.values()
-    limited = [task.name for task in tasks if any(task.caller.limits) and "isolate" not in task.task_options]
-    if limited and not app.conf.get("worker_pool"):
-        logger.warning(
-            "time_limit and soft_time_limit cannot stop a blocking call in a thread (%s of the tasks, such as %s). "
-            'Set worker_pool="prefork", or isolate=True for one task. worker_pool="threads" ends this warning',
-            len(limited),
-            limited[0],
-        )
     if names := _find_tasks_of_celery():
         logger.warning(
             "these tasks belong to Celery itself, so their calls go to its broker and this worker does not run them: "

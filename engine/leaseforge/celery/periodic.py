@@ -74,6 +74,8 @@ def _translate_entry(app: "Celery", name: str, entry: Mapping[str, Any]) -> tupl
     if _needs_call(app, entry):
         # A base class may take further options and arguments, so only the queue is read here.
         queue = app.route_call(entry["task"], entry.get("args"), entry.get("kwargs"), options)["queue"]
+        if entry["task"] not in app.tasks and queue not in app.load_queues():
+            queue = app.conf.task_default_queue  # the workers of another application cannot make the call
         job = leaseforge.named_job(_BEAT_TASK, {"name": name}, queue=queue)
     else:
         job = app.create_job(entry["task"], entry.get("args"), entry.get("kwargs"), options, is_repeatable=False)

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from leaseforge.celery.exceptions import Retry
 from leaseforge.celery.unsupported import SIGNALS, refusal, refuse_names
 
 _Receiver = Callable[..., Any]
@@ -70,7 +71,8 @@ class Signal:
             try:
                 responses.append((receiver, receiver(signal=self, sender=sender, **named)))
             except Exception as error:
-                _logger.exception("the signal receiver %r failed", receiver)
+                if not isinstance(error, Retry):  # `Task.retry` has noted it
+                    _logger.exception("the signal receiver %r failed", receiver)
                 responses.append((receiver, error))
         return responses
 

@@ -1,3 +1,5 @@
+import sys
+
 import pytest
 
 from leaseforge import Client
@@ -25,3 +27,16 @@ def invoice(app):
         return repr((order, due, lines))
 
     return invoice
+
+
+@pytest.fixture
+def start(processes, redis_url, tmp_path):
+    """Writes modules and starts Python."""
+
+    def start(*arguments, env=None, **sources):
+        for name, source in sources.items():
+            (tmp_path / f"{name}.py").write_text(source)
+        ours = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
+        return processes([sys.executable, *arguments], cwd=tmp_path, env=ours | (env or {}))
+
+    return start

@@ -79,7 +79,7 @@ def test_jobs_of_a_group_run_in_parallel(app, client):
     both_run = Barrier(2, timeout=30)
     meet = app.task(name="meet")(lambda: both_run.wait())
 
-    with Worker([app]), importing():
+    with Worker([app], concurrency=2), importing():
         assert sorted(group(meet.s(), meet.s()).delay().get(timeout=60)) == [0, 1]
 
 

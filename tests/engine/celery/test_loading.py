@@ -10,6 +10,7 @@ import pytest
 from leaseforge import TaskError, Worker
 from leaseforge.celery import Celery, Task, shared_task, signals
 from leaseforge.celery.exceptions import NotSupported
+from leaseforge.client import url
 from leaseforge.tasks.registry import Registry
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_worker.isolation import pool
@@ -27,19 +28,6 @@ def pid():
 """
 
 
-@pytest.fixture
-def start(processes, redis_url, tmp_path):
-    """Writes modules and starts Python."""
-
-    def start(*arguments, env=None, **sources):
-        for name, source in sources.items():
-            (tmp_path / f"{name}.py").write_text(source)
-        ours = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
-        return processes([sys.executable, *arguments], cwd=tmp_path, env=ours | (env or {}))
-
-    return start
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("flags", "env", "slots"),
@@ -49,17 +37,6 @@ def test_settings_of_the_worker_win_over_worker_concurrency(start, flags, env, s
     worker = start("-m", "leaseforge_cli", "worker", "site_app", *flags, env={"POOL": "threads", **env}, site_app=APP)
 
     assert f'"slots":{slots},' in worker.wait_for_output("worker_started").replace(" ", "")
-
-
-@pytest.mark.parametrize(
-    ("cores", "settings", "slots"),
-    [(3, {"worker_pool": "prefork"}, 3), (64, {"worker_pool": "prefork"}, 16), (3, {}, None)],
-)
-def test_prefork_has_a_slot_for_each_core(app, monkeypatch, cores, settings, slots):
-    monkeypatch.setattr("os.cpu_count", lambda: cores)
-    app.conf.update(settings)
-
-    assert Registry([app]).declared_concurrency == slots
 
 
 @pytest.mark.slow
@@ -164,19 +141,6 @@ def test_shared_tasks_of_two_applications_are_loaded_once_with_the_workers_limit
 
 
 @pytest.mark.parametrize(
-    ("settings", "options", "warns"),
-    [({}, {}, True), ({"worker_pool": "threads"}, {}, False), ({}, {"isolate": False}, False)],
-)
-def test_worker_warns_of_time_limits_unless_threads_were_chosen(app, client, caplog, settings, options, warns):
-    app.conf.update(settings)
-    app.task(name="report", time_limit=60, **options)(lambda: None)
-
-    run_jobs(app)
-
-    assert ('such as report). Set worker_pool="prefork"' in caplog.text) == warns
-
-
-@pytest.mark.parametrize(
     ("is_given", "options", "warns"), [(False, {}, True), (True, {}, False), (False, {"queues": ["gpu"]}, False)]
 )
 def test_worker_warns_of_an_imported_queue_unless_it_was_chosen(app, client, caplog, is_given, options, warns):
@@ -220,16 +184,78 @@ def test_worker_warns_that_its_memory_limit_misses_child_processes(start):
     assert "set worker_max_memory_per_child" in worker.wait_for_output("worker_started", within_s=60)
 
 
-@pytest.mark.parametrize(("is_eager", "warnings"), [(False, 1), (True, 0)])
-def test_memory_broker_warns_once_that_jobs_go_to_redis(app, client, invoice, caplog, is_eager, warnings):
+@pytest.mark.parametrize("name", ["invoice", "unknown"])
+def test_memory_broker_stores_no_job_in_the_programs_redis(app, client, invoice, redis_url, monkeypatch, name):
+    app.conf.broker_url = "memory://"
+    monkeypatch.setattr(url, "test_url", None)
+    monkeypatch.setattr(url, "configured_url", redis_url)
+
+    with pytest.raises(NotSupported, match="use task_always_eager or the fixture"):
+        app.send_task(name, kwargs={"order": 1})
+
+    assert list(client.jobs("")) == []
+
+
+@pytest.mark.parametrize("is_eager", [False, True])
+def test_memory_broker_works_in_eager_mode_and_with_the_fixtures(app, client, invoice, is_eager):
     app.conf.update(broker_url="memory://", task_always_eager=is_eager)
 
-    invoice.delay(1), invoice.delay(2)
+    invoice.delay(1)
 
-    assert (
-        caplog.text.count("jobs go to Redis. For tests without Redis, use eager mode"),
-        len(list(client.jobs(""))),
-    ) == (warnings, 2 * warnings)
+    assert len(list(client.jobs(""))) == (not is_eager)
+
+
+@pytest.mark.parametrize(
+    ("old", "value", "current"),
+    [
+        ("CELERY_ALWAYS_EAGER", True, "CELERY_TASK_ALWAYS_EAGER"),
+        ("CELERY_DEFAULT_QUEUE", "jobs", "CELERY_TASK_DEFAULT_QUEUE"),
+        ("CELERYD_POOL", "threads", "CELERY_WORKER_POOL"),
+    ],
+)
+def test_setting_that_celery_ignores_in_a_namespace_is_refused(app, client, invoice, old, value, current):
+    app.config_from_object({old: value}, namespace="CELERY")
+
+    with pytest.raises(TaskError, match=f"{old} in a namespace: remove it, or rename it to {current}"):
+        invoice.delay(1)
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"CELERY_ALWAYS_EAGER": False, "CELERY_ROUTES": {}, "CELERY_DEFAULT_QUEUE": "celery"},
+        {"CELERY_ALWAYS_EAGER": True, "CELERY_TASK_ALWAYS_EAGER": False},
+    ],
+)
+def test_old_name_in_a_namespace_is_accepted_if_it_changes_nothing(app, client, invoice, settings):
+    app.config_from_object(settings, namespace="CELERY")
+
+    assert client.job(invoice.delay(1).id).state == "ready"
+
+
+@pytest.mark.parametrize("setting", ["task_queues", "task_routes", None])
+def test_broadcast_is_refused(app, client, invoice, setting):
+    from kombu.common import Broadcast
+
+    queue = Broadcast("caches")
+    values = {"task_queues": [queue], "task_routes": {"invoice": {"queue": queue}}}
+    app.conf.update({setting: values[setting]} if setting else {})
+
+    with pytest.raises(NotSupported, match="Broadcast, or the fanout exchange 'caches'"):
+        invoice.apply_async([1], **({} if setting else {"queue": queue}))
+
+
+@pytest.mark.parametrize("has_receiver", [False, True])
+@pytest.mark.parametrize("queues", [None, "celery"])
+def test_beat_entry_for_another_application_fires_and_its_job_waits(app, client, invoice, queues, has_receiver):
+    if has_receiver:
+        signals.before_task_publish.connect(lambda **_: None)
+    app.conf.beat_schedule = {"bill": {"task": "billing.run", "schedule": 1, "options": {"queue": "billing"}}}
+
+    with Worker([app], queues=queues):
+        eventually_sync(lambda: list(client.jobs("type:billing.run")))
+
+    assert {(job.type, job.attempts) for job in client.jobs("queue:billing")} == {("billing.run", 0)}
 
 
 @pytest.mark.parametrize(("expires", "days"), [(None, 365), (0, 365), (timedelta(days=999), 365), (86_400, 1)])

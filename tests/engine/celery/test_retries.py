@@ -47,7 +47,7 @@ def test_member_of_a_batch_stays_in_its_queue(app, client, charge):
         return [job.state for job in client.jobs("provider:second")]
 
     batch = client.batch([charge.s("first", "elsewhere").job()], then=report.job())
-    run_jobs(app, report)
+    run_jobs(app, report, concurrency=2)
 
     assert client.result(batch) == ["completed"]
 
@@ -299,20 +299,96 @@ def test_retry_with_other_arguments_frees_the_unique_key_of_the_first_ones(app, 
     assert crawl.delay("a").id not in (first.id, follow_up.id)
 
 
-def test_retry_is_dropped_if_another_job_holds_its_new_unique_key(app, client):
+@pytest.mark.parametrize("queue", [None, "elsewhere"])
+def test_retry_runs_although_another_job_holds_its_new_unique_key(app, client, queue):
     pages = []
 
     @app.task(bind=True, unique=lambda page: page)
     def crawl(self, page):
         pages.append(page)
         if page == "a":
-            raise self.retry(args=["b"])
+            raise self.retry(args=["b"], countdown=0, queue=queue)
 
-    holder, first = crawl.apply_async(["b"], countdown=3600), crawl.delay("a")
+    holder, first = crawl.apply_async(["b"], countdown=3600, queue=queue), crawl.delay("a")
+    leaseforge.Worker([app], queues="celery,elsewhere").run_until_idle()
+
+    assert (pages, holder.state, first.state) == (["a", "b"], "PENDING", "SUCCESS")
+    assert crawl.apply_async(["b"], queue=queue).id == holder.id
+
+
+def test_retry_does_not_replace_the_arguments_of_a_debounced_job(app, client):
+    pages = []
+
+    @app.task(bind=True, unique=lambda site, page: site, debounce=3600)
+    def crawl(self, site, page):
+        pages.append(page)
+        if site == "a":
+            raise self.retry(args=["b", "retried"], countdown=0)
+
+    first = crawl.delay("a", "first")
+    client.run(promote_job(first.id, action_id="now"))
+    holder = crawl.delay("b", "waiting")
     leaseforge.Worker([app]).run_until_idle()
+
+    assert (pages, first.state) == (["first", "retried"], "SUCCESS")
+    assert b"waiting" in client.job(holder.id).payload
+
+
+@pytest.mark.parametrize("queue", [None, "elsewhere"])
+@pytest.mark.parametrize(
+    "caller", ["on_failure", "after_return", "on_success", "task_failure", "task_success", "task_postrun"]
+)
+def test_retry_in_a_hook_or_a_receiver_runs_until_max_retries(app, client, caplog, caller, queue):
+    retries, fails = [], "success" not in caller
+
+    @app.task(bind=True, max_retries=2)
+    def charge(self):
+        retries.append(self.request.retries)
+        if fails:
+            raise ConnectionError
+        return len(retries)
+
+    def retry(*_, **__):
+        charge.retry(countdown=0, queue=queue)
+
+    if caller.startswith("task_"):
+        getattr(signals, caller).connect(retry)
+    else:
+        setattr(charge, caller, retry)
+    result = charge.delay()
+    run_jobs(app, queues="celery,elsewhere")
+
+    assert (retries, result.state) == ([0, 1, 2], "FAILURE" if fails else "SUCCESS")
+    assert isinstance(result.result, ConnectionError) if fails else result.result == 3
+    assert [
+        record.exc_info[0] for record in caplog.records if record.name == "leaseforge.celery" and record.exc_info
+    ] == [MaxRetriesExceededError]
+
+
+@pytest.mark.parametrize("is_revoked_first", [True, False])
+def test_revoked_task_does_not_retry_in_another_queue(app, client, is_revoked_first):
+    @app.task(bind=True)
+    def send(self):
+        actions = [lambda: app.control.revoke(self.request.id), lambda: self.retry(queue="slow", throw=False)]
+        for action in actions if is_revoked_first else reversed(actions):
+            action()
+
+    result = send.delay()
+    run_jobs(app, queues="celery,slow")
+
+    assert (result.state, len(list(client.jobs("")))) == ("REVOKED", 1)
+
+
+@pytest.mark.parametrize("value", ["x" * 300_000, object()], ids=["large", "not JSON"])
+def test_result_that_a_parent_cannot_get_fails_the_child(app, client, value):
+    export = app.task(name="export")(lambda: value)
+    parent = app.task(name="parent")(lambda: Steps().call("export", export.s().job()))
+
+    alone, result = export.delay(), parent.delay()
     run_jobs(app)
 
-    assert (pages, holder.state, first.state) == (["a", "b"], "SUCCESS", "PENDING")
+    assert (alone.state, result.state) == ("SUCCESS", "FAILURE")
+    assert [job.type for job in client.jobs("state:dead type:export")] == ["export"]
 
 
 def site_of(page):

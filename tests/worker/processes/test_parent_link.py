@@ -27,9 +27,9 @@ def test_the_start_is_reported_to_the_parent(parent: tuple[socket.socket, Parent
     ours, channel = parent
     channel.stop_on_exit(lambda: None)
 
-    channel.report_started("redis://jobs")
+    channel.report_started("redis://jobs", 30.0)
 
-    assert ours.recv(100) == b"redis://jobs\n"
+    assert ours.recv(100) == b"30.0 redis://jobs\n"
     assert not channel.is_closed
 
 
@@ -42,7 +42,7 @@ def test_the_worker_drains_when_the_parent_exits(parent: tuple[socket.socket, Pa
 
     eventually_sync(lambda: stops == [True])
     assert channel.is_closed
-    channel.report_started("redis://jobs")  # has no effect, and is no error
+    channel.report_started("redis://jobs", 30.0)  # has no effect, and is no error
 
 
 def test_a_process_that_still_loads_its_tasks_ends_with_its_parent(tmp_path: Path) -> None:

@@ -29,8 +29,8 @@ lives = os.open("lives", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 os.write(lives, b".")
 life = os.lseek(lives, 0, os.SEEK_CUR)
 
-def began():
-    parent.sendall(b"\\n")
+def began(drain_s=0):
+    parent.sendall(b"%g\\n" % drain_s)
 
 def serve_forever():
     began()
@@ -214,6 +214,20 @@ async def test_a_process_that_does_not_exit_is_killed(
 
     assert await running == 128 + signal.SIGKILL
     assert len(of(logs, "process_killed")) == 1
+
+
+async def test_a_process_is_killed_only_after_the_drain_time_that_its_tasks_declare(
+    parent: Callable[..., ProcessSupervisor], logs: list[dict[str, object]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(supervisor, "EXIT_TIMEOUT_S", 0)
+    workers = parent("signal.signal(signal.SIGTERM, signal.SIG_IGN)\nbegan(0.2)\nwhile True: signal.pause()", drain_s=0)
+    running = asyncio.create_task(workers.run())
+    await eventually(lambda: workers._processes[0].has_started)
+
+    workers.ask_to_stop()
+    await running
+
+    assert [line["after_s"] for line in of(logs, "process_killed")] == [0.2]
 
 
 async def test_a_second_signal_kills_all(parent: Callable[..., ProcessSupervisor]) -> None:

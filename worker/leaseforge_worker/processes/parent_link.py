@@ -26,8 +26,8 @@ _decode_predecessor = msgspec.json.Decoder(Predecessor | None).decode
 class ParentChannel:
     """The child's end of a socket pair with its parent process.
 
-    The child sends a line with its Redis URL when it starts to claim jobs, then a heartbeat each second. The parent
-    sends only lines about the child's predecessor.
+    The child sends a line with its drain time and its Redis URL when it starts to claim jobs, then a heartbeat each
+    second. The parent sends only lines about the child's predecessor.
 
     When the parent exits or is killed, the socket closes: the worker then drains and exits.
     A process that still loads its tasks exits at once.
@@ -56,10 +56,10 @@ class ParentChannel:
         if self.is_closed:
             stop()
 
-    def report_started(self, redis_url: str) -> None:
+    def report_started(self, redis_url: str, drain_s: float) -> None:
         """Tells the parent that this worker claims jobs. Then sends it warnings, errors and the stack of a crash."""
         with contextlib.suppress(OSError):  # the parent has exited: the other thread notices that
-            self._socket.sendall(f"{redis_url.strip()}\n".encode())
+            self._socket.sendall(f"{drain_s} {redis_url.strip()}\n".encode())
         with self._lock:
             if not self.is_closed and not faulthandler.is_enabled():
                 # The C stack of Python 3.14 would push the Python stack out of the report, which has a size limit.

@@ -93,6 +93,8 @@ class WorkerProcess:
         self.starts = 0
         self.has_started = False
         """True if the current process claims jobs."""
+        self.drain_s = 0.0
+        """The drain time that it has reported. Its tasks may declare one, and the parent does not load them."""
         self.is_stopped = False
         """True if the process will not be started again."""
         self.silent_s = 0.0
@@ -228,7 +230,8 @@ class WorkerProcess:
         tail = self._log_tail
         with suppress(OSError):
             if start := await reader.readline():
-                self.has_started, self._redis_url = True, Secret(start.decode().strip())
+                drain_s, _, redis_url = start.decode().strip().partition(" ")
+                self.has_started, self.drain_s, self._redis_url = True, float(drain_s or 0), Secret(redis_url)
                 self._on_started()
             while chunk := await reader.read(65_536):
                 self.silent_s = 0.0

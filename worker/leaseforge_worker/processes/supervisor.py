@@ -276,7 +276,7 @@ class ProcessSupervisor:
     async def _kill_after_timeout(self) -> None:
         """Kills processes that do not exit after the drain time, such as one that is blocked in C code."""
         await self._stop.wait()
-        timeout_s = self._settings.drain_s + EXIT_TIMEOUT_S
+        timeout_s = max(self._settings.drain_s, *(process.drain_s for process in self._all_processes)) + EXIT_TIMEOUT_S
         await asyncio.sleep(timeout_s)
         for process in self._all_processes:
             if process.pid is not None:

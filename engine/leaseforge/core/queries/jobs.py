@@ -50,12 +50,12 @@ def _job(job_id: str, queue: str | None, *, content: bool, with_deleted: bool = 
 
 
 def find_jobs_by_id(job_id: str, queue: str | None, *, content: bool, with_deleted: bool) -> Plan[list[Job]]:
-    """The jobs with this id in `queue`, or else in all queues. Usually one or none; deleted ones are last."""
+    """The jobs with this id in `queue`, or else in all queues. The newest is first, and deleted ones are last."""
     names = [queue] if queue is not None else (yield from find_queues_with(f"job:{job_id}"))
     replies = yield from Pipeline([job_call(name, job_id, content=content) for name in names])
-    # The id of a deleted job may be in use again in another queue.
+    # An id may be in use again in another queue.
     jobs = [job for job in replies if job and (with_deleted or job.state is not JobState.DELETED)]
-    return sorted(jobs, key=lambda job: job.state is JobState.DELETED)
+    return sorted(jobs, key=lambda job: (job.state is not JobState.DELETED, job.created_at), reverse=True)
 
 
 def read_whole_jobs(jobs: Sequence[Job]) -> Plan[list[Job]]:

@@ -178,7 +178,6 @@ def test_a_repeated_producer_skips_the_jobs_that_it_has_sent(
         live_queue.run(create_batch(interrupted(), job(idempotency_key="k")))
     complete(live_queue)
     complete(live_queue)
-    monkeypatch.undo()
 
     for _ in range(2):
         then = live_queue.run(create_batch([job(), job(), job()], job(idempotency_key="k")))
@@ -195,7 +194,7 @@ def test_a_failed_addition_does_not_keep_the_batch_open(live_queue: LiveQueue, m
     with pytest.raises(IdempotencyConflict):
         live_queue.run(add_to_batch("line", then, [job(idempotency_key="k", priority=1), job()]))
 
-    assert live_queue.job(then).members == Members(open=4)
+    assert live_queue.job(then).members == Members(open=4, dead=1)
 
 
 @pytest.mark.parametrize(("queue", "delay_ms", "within_ms"), [("no name", 0, 1), ("line", 5, 1), ("line", 0, 0)])
@@ -268,8 +267,3 @@ def test_then_waits_for_held_members_and_for_its_own_key(live_queue: LiveQueue) 
     assert live_queue.job(then.id).waits_for == "key"
     live_queue.settle(running, Outcome.COMPLETE)
     assert live_queue.claim_one().members == Members(completed=1, removed=1)
-
-
-def test_a_batch_with_the_unique_key_of_a_waiting_one_stores_nothing(live_queue: LiveQueue) -> None:
-    first, second = (live_queue.run(create_batch([job()], job(unique_key="u"))) for _ in range(2))
-    assert (second.id, len(live_queue.ready())) == (first.id, 1)

@@ -9,6 +9,7 @@ from structlog.testing import capture_logs
 from leaseforge.celery import reports
 from leaseforge.core.queries.jobs import get_job_log
 from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.job_actions import delete_job
 from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.core.transitions.queue_actions import configure_queue
@@ -442,16 +443,16 @@ def test_a_server_logs_what_a_queue_has_dropped(queue):
 
 
 def test_the_note_of_a_refused_follow_up_stays(queue):
-    queue.add(idempotency_key="taken", delay_ms=DAY_MS)
     parent = start(queue)
     write_log(queue, parent, *LINES * 30)
-    refused = new_job("other", queue=queue.name, idempotency_key="taken")
+    refused = replace(new_job("other"), queue="no such name")
     queue.settle(parent, Outcome.COMPLETE, follow_ups=(refused,))
+    queue.run(forward_follow_ups(queue.name))
     fill_to(queue, 1.01)
 
     sweep_all(queue)
 
-    assert log_of(queue, parent.id) == [f"follow-up {refused.id} refused: its idempotency key was used for another job"]
+    assert [line.partition(":")[0] for line in log_of(queue, parent.id)] == [f"follow-up {refused.id} refused"]
 
 
 def test_the_lines_that_celery_reads_are_stored_and_its_last_exception_stays(queue):

@@ -5,9 +5,8 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.queries.jobs import get_job_log
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.job_actions import delete_job
+from leaseforge.core.transitions.job_actions import delete_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.validation import new_job
 from tests.interleavings.explorer import Run, TurnStore
@@ -75,10 +74,7 @@ def test_a_forwarded_job_that_ran_and_was_deleted_does_not_come_back(live_queue:
     Race(live_queue, arrange, flows, compare="none", others=(target,)).check(judge, outcomes=1)
 
 
-def test_a_follow_up_whose_idempotency_key_is_taken_is_refused_and_noted(
-    live_queue: LiveQueue, target: LiveQueue
-) -> None:
-    """A key used for another job is a refusal for good, whichever queue the follow-up is for."""
+def test_a_follow_up_whose_idempotency_key_is_taken_is_dead(live_queue: LiveQueue, target: LiveQueue) -> None:
     target.add(idempotency_key="order-7")
     live_queue.add(idempotency_key="order-7", priority=-1)
     live_queue.add(id=PARENT)
@@ -90,12 +86,11 @@ def test_a_follow_up_whose_idempotency_key_is_taken_is_refused_and_noted(
 
     forwarded = live_queue.run(forward_follow_ups("line"))
 
-    assert (forwarded.forwarded, forwarded.refused, forwarded.left) == (0, 1, 0)
-    assert live_queue.count("follow_ups_refused") == 2
-    notes = [entry.text for entry in live_queue.run(get_job_log("line", PARENT))]
-    assert [note.split(":")[0] for note in notes] == [f"follow-up {OTHER} refused", f"follow-up {CHILD} refused"]
-    assert CHILD not in target.snapshot().records
-    assert OTHER not in live_queue.snapshot().records
+    assert (forwarded.forwarded, forwarded.refused, forwarded.left) == (1, 0, 0)
+    for queue, job_id in ((target, CHILD), (live_queue, OTHER)):
+        assert (queue.state(job_id), queue.job(job_id).reason) == ("dead", "idempotency_conflict")
+        queue.run(retry_job(job_id, action_id="retry"))
+        assert job_id in queue.ready()
 
 
 def test_a_parent_settled_again_writes_its_follow_ups_once(live_queue: LiveQueue, target: LiveQueue) -> None:

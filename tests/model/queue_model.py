@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from fractions import Fraction
 
 from tests.model.attempt_model import AttemptModel
 from tests.model.clockwork import GRID_MS
@@ -159,13 +160,20 @@ class QueueModel(AttemptModel):
     def configure(self, changes: dict[str, float | None]) -> str:
         """Sets limits, None clears one. Creates the queue."""
         self.exists = True
+        before, bucket = dict(self.limits), self._saved_up()
+        is_full = bucket is None or bucket >= self._burst()
         for name, value in changes.items():
             if value is None:
                 self.limits.pop(name, None)
             else:
                 self.limits[name] = value
-        if {"rate", "burst"} & changes.keys():
-            self.tokens, self.tokens_at = None, 0
+        if any(before.get(name) != self.limits.get(name) for name in ("rate", "burst")):
+            if is_full or "rate" not in self.limits:
+                self.tokens, self.tokens_at = None, 0
+            else:
+                self.tokens = bucket - (self.now - self.tokens_at) * Fraction(str(self.limits["rate"])) / 1000
+            if self.rate_timer:
+                self.rate_timer, self.wake = None, 1
         self._wake()
         return "ok"
 

@@ -196,12 +196,14 @@ class QueueState:
         if self._holds_unique(job_id, job):
             del self.unique[job.unique_key]
 
+    def _burst(self) -> Fraction:
+        return Fraction(str(self.limits.get("burst") or max(1, Fraction(str(self.limits["rate"])) / 10)))
+
     def _saved_up(self) -> Fraction | None:
         """What a rate allows now, None without one."""
         if "rate" not in self.limits:
             return None
-        rate = Fraction(str(self.limits["rate"]))
-        burst = Fraction(int(self.limits["burst"])) if "burst" in self.limits else max(Fraction(1), rate / 10)
+        rate, burst = Fraction(str(self.limits["rate"])), self._burst()
         if self.tokens is None or self.tokens_at > self.now:
             return burst
         passed = self.now - self.tokens_at

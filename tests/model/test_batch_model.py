@@ -51,9 +51,8 @@ class Simulation:
             call = plan.send(reply)
         except StopIteration:
             return
-        assert isinstance(call, Call)
-        reply = self.home.run(call)
-        if call.script.name == "receive_reports":
+        reply = self.home.run(call) if isinstance(call, Call) else None
+        if isinstance(call, Call) and call.script.name == "receive_reports":
             self.reports.append(call)
         if self.random.random() > 0.05:
             self.plans[queue] = (plan, reply)

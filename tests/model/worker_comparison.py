@@ -169,7 +169,6 @@ class WorkerComparison(ComparisonBase):
         """Goes through the plan by hand, as the process may die between any two of its calls."""
         plan = forward_follow_ups(action.queue, limit=action.limit)
         step = next(plan)
-        refused: set[str] = set()
         done: ForwardResult | None = None
         try:
             for _ in range(action.stops_after):
@@ -180,7 +179,7 @@ class WorkerComparison(ComparisonBase):
                 except StoreFull as error:
                     step = plan.throw(error)
                 else:
-                    self._forward_step(self._models[action.queue], step, answer, refused)
+                    self._forward_step(self._models[action.queue], step, answer)
                     step = plan.send(answer)
                 self._compare()
         except StopIteration as end:
@@ -188,7 +187,7 @@ class WorkerComparison(ComparisonBase):
         plan.close()
         assert done is None or done.left == len(self._models[action.queue].outbox)
 
-    def _forward_step(self, model: QueueModel, step: Call[Any], answer: Any, refused: set[str]) -> None:
+    def _forward_step(self, model: QueueModel, step: Call[Any], answer: Any) -> None:
         match step.script.name:
             case "read_outbox":
                 total, waiting, _ = answer
@@ -199,13 +198,12 @@ class WorkerComparison(ComparisonBase):
                 jobs = [self._requests[str(job_id)][1] for job_id in step.rest[::6]]
                 # On its way to another queue a follow-up's id is its idempotency key, unless it has one.
                 keyed = [job if job.idempotency_key else replace(job, idempotency_key=job.id) for job in jobs]
-                expected = self._models[target].enqueue(keyed)
+                expected = self._models[target].enqueue_follow_ups(keyed)
                 assert [(str(one.answer), one.id) for one in answer.jobs] == expected
-                refused |= {job.id for job, (word, _) in zip(jobs, expected, strict=True) if word == "refused"}
             case "remove_forwarded":
                 words = [str(word) for word in step.rest]
                 for job_id, parent, refusal in zip(words[::3], words[1::3], words[2::3], strict=True):
-                    assert bool(refusal) == (job_id in refused or self._requests[job_id][1].queue == NOWHERE)
+                    assert bool(refusal) == (self._requests[job_id][1].queue == NOWHERE)
                     model.forwarded(job_id, parent, refusal)
             case "expire_forwarded":
                 target = self._models[step.keys[0][1].removeprefix("lf:{").partition("}")[0]]

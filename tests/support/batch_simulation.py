@@ -14,7 +14,7 @@ from leaseforge.core.transitions.enqueue import register_queue
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
 from leaseforge.model.claim import Claim
-from leaseforge.store.call import Call, Plan
+from leaseforge.store.call import Call, Pause, Plan
 
 QUEUES = ("reports", "pages", "invoices")
 HOME = QUEUES[0]
@@ -46,6 +46,9 @@ class BatchSimulation:
                 call = plan.send(reply)
             except StopIteration:
                 return
+            if isinstance(call, Pause):
+                reply = None
+                continue
             assert isinstance(call, Call)
             if call.script.name == "receive_reports":
                 self.reports.append(call)

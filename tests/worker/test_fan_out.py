@@ -14,7 +14,7 @@ from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.faults.ledger import Ledger
-from tests.faults.workers import Crew, log_lines
+from tests.faults.workers import Crew
 from tests.support.live_queue import LiveQueue
 from tests.support.processes import Process
 from tests.worker.workers import ended, enqueue, the_job, until
@@ -34,7 +34,7 @@ async def logged(store: Store, job_id: str) -> list[str]:
 async def test_a_parents_words_are_kept_and_its_follow_ups_run_in_their_queues(store: Store, crew: Crew) -> None:
     taken = new_job("work", {"ms": 999}, queue="other", idempotency_key="taken", delay_ms=600_000)
     await enqueue(store, taken)
-    worker = crew.worker(LEASEFORGE_WORKER_QUEUES="default,other")
+    crew.worker(LEASEFORGE_WORKER_QUEUES="default,other")
     trace = "00-" + "a" * 32 + "-" + "b" * 16 + "-01"
 
     payload = {"other": "other", "taken_key": "taken"}
@@ -50,15 +50,10 @@ async def test_a_parents_words_are_kept_and_its_follow_ups_run_in_their_queues(s
         child = await ended(store, job_id)
         assert (child.queue, child.state, child.traceparent) == (queue, JobState.COMPLETED, trace)
 
-    async def told_of_refusal() -> bool:
-        return any(refused in line for line in await logged(store, parent_id))
-
-    await until(told_of_refusal)
+    await until(lambda: is_known(store, refused))
+    assert (await ended(store, refused)).reason == "idempotency_conflict"
     lines = await logged(store, parent_id)
-    assert [lines[0], lines[1][:15], lines[2]] == ["splitting", "refused: queue:", "done"]
-    assert len(lines) == 4
-    assert not await is_known(store, refused)
-    assert [line["jobs"] for line in log_lines(worker, "follow_ups_refused")] == [1]
+    assert [lines[0], lines[1][:15], *lines[2:]] == ["splitting", "refused: queue:", "done"]
 
 
 async def test_a_failing_parent_keeps_its_words_and_drops_its_follow_ups(

@@ -112,7 +112,7 @@ class Client:
 
         The id of `then` is the id of the batch. The batch `member_of` waits for `then`. After an error, repeat the call
         with the same jobs in the same order and the same `idempotency_key` on `then`: it stores the missing ones.
-        If another job holds the `unique` key of `then`, nothing is stored: it returns that job, with `created` False.
+        Raises BatchConflict for other jobs, or if another job holds the `unique` key of `then`.
         """
         return self.run(plans.batch(jobs, then, within, member_of))
 

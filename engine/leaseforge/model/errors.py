@@ -21,6 +21,7 @@ LeaseforgeError
 ├── TooManyOperations     all users together have too many unfinished bulk operations
 ├── TooManyOwnOperations  this user has too many unfinished bulk operations
 ├── IdempotencyConflict   the idempotency key was used for a different request
+│   └── BatchConflict     a batch cannot take or wait for all its members
 ├── TooManyQueues
 ├── TooManyFollowUps      an attempt enqueued too many follow-up jobs
 ├── AttemptEnded          a follow-up job was enqueued after the attempt ended
@@ -255,6 +256,14 @@ class IdempotencyConflict(LeaseforgeError):
         self.job_id = job_id
         """The job of the first request."""
         super().__init__(f"idempotency key {key!r} was used for a different request ({job_id}) in the last 24 hours")
+
+
+class BatchConflict(IdempotencyConflict):
+    """A batch cannot take or wait for all its members. `job_id` is the job in the way. The message names the fix."""
+
+    def __init__(self, job_id: str, problem: str) -> None:
+        super().__init__("", job_id)
+        self.args = (f"job {job_id} {problem}",)
 
 
 class TooManyQueues(LeaseforgeError):

@@ -24,6 +24,15 @@ async def test_repeated_requests_store_each_member_once(client: Client, bearer: 
     assert job["members"] == {"open": 3, "completed": 0, "dead": 0, "cancelled": 0, "removed": 0}
 
 
+async def test_repeated_request_with_other_members_is_a_conflict(client: Client, bearer: Bearer) -> None:
+    headers = bearer(Role.PRODUCER) | {"Idempotency-Key": "spring"}
+    await client.post("/api/batches", json=BATCH, headers=headers)
+
+    other = await client.post("/api/batches", json=BATCH | {"jobs": [{"type": "other"}]}, headers=headers)
+
+    assert (other.status_code, other.json()["type"].endswith("batch-conflict")) == (409, True)
+
+
 @pytest.mark.parametrize(
     ("role", "has_ended", "statuses"),
     [(Role.OPERATOR, False, (204, 201)), (Role.OPERATOR, True, (409, 409)), (Role.PRODUCER, False, (404, 404))],

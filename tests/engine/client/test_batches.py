@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge import BadInput, BatchOver, Members, named_job
+from leaseforge import BadInput, BatchConflict, BatchOver, Members, named_job
 from tests.support.live_queue import LiveQueue
 
 
@@ -46,9 +46,11 @@ async def test_bad_input_stores_nothing(client: Any, field: str, value: object) 
     assert await client.jobs("") == []
 
 
-async def test_batch_whose_then_has_a_taken_unique_key_is_a_duplicate(client: Any, live_queue: LiveQueue) -> None:
-    first = await client.batch([named_job("work")], then=named_job("then", unique="report"))
+@pytest.mark.parametrize("key", [{"unique": "report"}, {"id": uuid.uuid4()}])
+async def test_batch_whose_then_is_a_duplicate_raises(client: Any, live_queue: LiveQueue, key: dict[str, Any]) -> None:
+    first = await client.batch([named_job("work")], then=named_job("then", **key))
 
-    second = await client.batch([named_job("work", queue=live_queue.name)], then=named_job("then", unique="report"))
+    with pytest.raises(BatchConflict) as conflict:
+        await client.batch([named_job("work", queue=live_queue.name)], then=named_job("then", **key))
 
-    assert (second.id, second.created, live_queue.ready()) == (first.id, False, [])
+    assert (conflict.value.job_id, live_queue.ready()) == (first.id, [])

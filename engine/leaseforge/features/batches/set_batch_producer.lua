@@ -6,18 +6,21 @@
 -- ARGV[1] batch    text name of the batch
 -- ARGV[2] producer text id of the producer
 -- ARGV[3] action   text begin, resume (only if it has begun before) or finish
--- returns ok, already_done, not_found (the producer has not begun), conflict (the batch is over)
+-- ARGV[4] digest   text for finish: identifies all jobs of the producer, or empty if it has none
+-- returns ok, already_done, not_found (the producer has not begun), conflict (the batch is over), refused (it has
+-- finished with other jobs)
 -- flags allow-oom
 -- uses queue
 local function set_batch_producer(K, A)
   local name, field, action = A[1], 'producer:' .. A[2], A[3]
-  local status = redis.call('HGET', batch_key(name), field)
+  local digest, digest_field = A[4], 'digest:' .. A[2]
+  local status, first_digest = unpack(redis.call('HMGET', batch_key(name), field, digest_field))
   if status == 'done' then
-    return 'already_done'
+    return digest ~= '' and first_digest and first_digest ~= digest and 'refused' or 'already_done'
   elseif not status and action ~= 'begin' then
     return 'not_found'
   elseif action == 'finish' then
-    redis.call('HSET', batch_key(name), field, 'done')
+    redis.call('HSET', batch_key(name), field, 'done', digest_field, digest)
     count_member(name, 'open', nil)
   elseif waiting_state(name) ~= 'scheduled' then
     return 'conflict'

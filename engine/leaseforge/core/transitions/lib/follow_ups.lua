@@ -1,5 +1,5 @@
 -- Checks and stores the jobs that an attempt has enqueued. Those for other queues go to the outbox.
--- uses queue, enqueue, outbox
+-- uses queue, enqueue, outbox, unstored_jobs
 
 -- Unpacks the follow-ups of one job: strings with their lengths in front, first the queue, then the 6 arguments of
 -- enqueue. Returns `own`, the arguments for this queue, and `outgoing`, the jobs for the outbox. Raises if they
@@ -36,7 +36,7 @@ end
 
 -- Stores a list of results of `read_follow_ups`.
 local function store_follow_ups(K, families)
-  local own, parents = {}, {}
+  local own = {}
   for _, family in ipairs(families) do
     -- Added up, because a job that is requeued keeps its earlier follow-ups.
     ignore_damage(redis.pcall('HINCRBY', record_key(family.parent), 'follow_ups', text(#family.own / 6 + #family.outgoing)))
@@ -49,17 +49,9 @@ local function store_follow_ups(K, families)
     for i = 1, #family.own do
       own[#own + 1] = family.own[i]
     end
-    for i = #parents + 1, #own / 6 do
-      parents[i] = family.parent
-    end
   end
   are_follow_ups = true
-  local stored = #own > 0 and enqueue(K, own) or {}
-  for i = 3, #stored do
-    local position, answer = unpack(stored[i])
-    if answer == 'refused' then
-      refuse_follow_up(parents[position],
-        'follow-up ' .. own[6 * position - 5] .. ' refused: its idempotency key was used for another job')
-    end
+  if #own > 0 then
+    enqueue_without_loss(K, own)
   end
 end

@@ -1,0 +1,59 @@
+"""A unique task that enqueues its own next run gets an error, because the running job holds the key."""
+
+import pytest
+
+from leaseforge import Client, Worker, current_context, default_client, task
+from leaseforge.client.default import redirect_to
+
+pytestmark = pytest.mark.slow
+
+
+@task(unique=lambda export: export, max_attempts=1)
+def poll(export: str, how: str, page: int = 1) -> bool | None:
+    if page > 1:
+        return None
+    calls = {
+        "delay": lambda: poll.using(delay=60).enqueue(export, how),
+        "arguments": lambda: poll.enqueue(export, how, 2),
+        "many": lambda: default_client().enqueue_many([poll.job(export, how, 2)])[0],
+        "same call": lambda: poll.enqueue(export, how, page),
+        "other key": lambda: poll.enqueue("other", how, 2),
+        "follow-up": lambda: current_context().enqueue(poll.job(export, how, 2)),
+    }
+    return calls[how]().created
+
+
+@task(unique="feed", max_attempts=1)
+async def poll_async() -> None:
+    await poll_async.using(delay=60).aenqueue()
+
+
+@task(unique="feed", max_attempts=1, isolate=True)
+def poll_isolated() -> None:
+    poll_isolated.using(delay=60).enqueue()
+
+
+@pytest.fixture
+def client(redis_url):
+    with redirect_to(redis_url), Client() as client:
+        yield client
+
+
+def test_next_run_that_would_be_dropped_is_an_error(client):
+    jobs = [poll.job(how, how) for how in ("delay", "arguments", "many")] + [poll_async.job(), poll_isolated.job()]
+    client.enqueue_many(jobs)
+
+    Worker([poll, poll_async, poll_isolated]).run_until_idle()
+
+    for job in jobs:
+        assert "holds this key, so the new job would be dropped" in client.job(job.id).error.message
+
+
+@pytest.mark.parametrize(("how", "is_created"), [("same call", False), ("other key", True), ("follow-up", True)])
+def test_other_calls_work_as_usual(client, how, is_created):
+    job = client.enqueue("poll", {"how": how, "export": "acme"}, unique=poll.job("acme", how).unique_key)
+
+    Worker([poll]).run_until_idle()
+
+    assert client.result(job, timeout=0) is is_created
+    assert len(list(client.jobs("type:poll state:completed"))) == 1 + is_created

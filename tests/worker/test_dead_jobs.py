@@ -27,7 +27,7 @@ from leaseforge_worker.monitoring.monitor import Monitor
 from tests.support import eventually
 from tests.support.leaseforge_processes import LEASEFORGE
 from tests.support.proxy import calls_of, never, proxied
-from tests.support.sentry import SENTRY_SETUP, sentry_events
+from tests.support.sentry import SENTRY_SETUP, sentry_events, use_sdk
 from tests.worker.builders import Clock, claimed, claimed_job, exchanged
 from tests.worker.workers import a_worker, all_ended, ended, enqueue
 
@@ -72,6 +72,7 @@ async def test_logging_gets_the_exception_once_and_prints_it_masked(store, redis
     assert (record.levelname, record.job_id, record.type, record.queue) == ("ERROR", job_id, "log_in", "default")
     assert isinstance(record.exc_info[1], PermissionError)
     assert traceback.extract_tb(record.exc_info[2])[-1].name == "log_in"
+    assert "canary" not in "".join(traceback.TracebackException(*record.exc_info, capture_locals=True).format())
     text = logging.Formatter().format(record)
     assert "in log_in" in text
     assert text.endswith("PermissionError: refused password=[masked]")
@@ -122,6 +123,67 @@ def test_copy_of_an_error_has_its_frames_and_causes_but_no_secrets():
         assert (type(one).__module__, type(one).__name__) == (type(other).__module__, type(other).__name__)
         assert traceback.extract_tb(one.__traceback__) == traceback.extract_tb(other.__traceback__)
     assert "".join(traceback.format_exception(copy)).endswith("OSError: password=[masked]\n")
+
+
+@pytest.mark.parametrize(
+    "error",
+    [KeyError("token=canary"), UnicodeDecodeError("utf-8", b"canary", 0, 1, "bad"), ExceptionGroup("two", [OSError()])],
+)
+def test_copy_of_an_error_that_prints_its_attributes_keeps_the_name_of_its_class(error):
+    copy = rebuild_error(copy_error(error), error)
+
+    assert type(copy).__name__ == type(error).__name__
+    assert "canary" not in "".join(traceback.format_exception(copy)) + repr(copy)
+
+
+SECRETS = """
+import functools, logging
+from leaseforge import task
+
+def timed(function):
+    @functools.wraps(function)
+    def wrapper(*args, **kwargs): return function(*args, **kwargs)
+    return wrapper
+
+def connect(login, settings):
+    sentry_sdk.add_breadcrumb(message=f"GET /orders?api_key={settings['api_key']}")
+    sentry_sdk.set_extra("settings", settings)
+    sentry_sdk.capture_message("connecting")
+    try:
+        raise OSError(f"refused api_key={settings['api_key']}")
+    except OSError as error:
+        logging.getLogger("shop").exception("no connection")
+        raise LookupError("no orders") from error
+
+@task(max_attempts=1)
+@timed
+def thread(user: str, password: str, settings: dict): connect((user, password), settings)
+@task(max_attempts=1)
+async def coroutine(user: str, password: str, settings: dict): connect(user, settings)
+@task(max_attempts=1, isolate=True)
+def isolated(user: str, password: str, settings: dict): connect(user, settings)
+"""
+
+
+@pytest.mark.parametrize("version", [3, pytest.param(2, marks=pytest.mark.system)])
+@pytest.mark.slow
+async def test_no_secret_reaches_sentry(store, redis_url, processes, tmp_path: Path, version):
+    use_sdk(version, tmp_path)
+    (tmp_path / "shop.py").write_text(SENTRY_SETUP + SECRETS)
+    arguments = {"user": "ada", "password": "canary-1", "settings": {"api_key": "canary-2", "region": "eu"}}
+    await enqueue(store, *(new_job(name, arguments) for name in ("thread", "coroutine", "isolated")))
+    env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off", "LOG_EVENTS": "1"}
+
+    worker = processes([*LEASEFORGE, "worker", "shop"], cwd=tmp_path, env=env)
+    await eventually(lambda: len(sentry_events(tmp_path)) == 9, within_s=60)
+    worker.end()
+
+    events = sentry_events(tmp_path)
+    message, _, dead = (event for event in events if event["tags"]["job_type"] == "thread")
+    assert version == 2 or message["threads"]["values"][0]["stacktrace"]["frames"][-1]["function"] == "connect"
+    variables = dead["exception"]["values"][-1]["stacktrace"]["frames"][-1]["vars"]
+    assert (variables["login"], variables["settings"]["region"]) == (["'ada'", "'[masked]'"], "'eu'")
+    assert "canary" not in json.dumps(events)
 
 
 @pytest.mark.parametrize("log_events", [False, True], ids=["default", "with events from logging"])

@@ -19,7 +19,7 @@ from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.observability import log_events, sentry
 from leaseforge.observability.logging import DEAD_JOBS_LOGGER, has_program_handler
-from leaseforge_worker.jobs.error_copies import ErrorCopy, rebuild_error
+from leaseforge_worker.jobs.error_copies import ErrorCopy, copy_error, rebuild_error
 from leaseforge_worker.jobs.variables import AttemptVariables
 
 log = structlog.get_logger()
@@ -129,9 +129,10 @@ def _send(fields: Mapping[str, str], settlement: Settlement, raised: _Raised) ->
             "Job %s of type %s in queue %s is dead",
             (fields["job_id"], fields["type"], fields["queue"]),
         )
-        exc_info = (type(error), error, error.__traceback__)
+        masked = rebuild_error(copy_error(error) or [summary], error)
+        exc_info = (type(masked), masked, masked.__traceback__)
         record = logger.makeRecord(logger.name, logging.ERROR, __file__, 0, message, arguments, exc_info, extra=fields)
-        # Formatters print this text instead of the exception, whose message is not masked.
+        # Formatters print this text instead of the copy, which lacks notes and the other errors of a group.
         text = settlement.traceback.rstrip() or f"{summary.kind}: {summary.message}"
         record.exc_text = redact_and_cut(text, MAX_TRACEBACK_BYTES, keep_end=True)
         logger.handle(record)

@@ -1,9 +1,10 @@
-"""Copies an exception from a child process to its worker, for error trackers.
+"""Copies an exception without its secrets, for error trackers. A child process sends such a copy to its worker.
 
 Pickling would drop the traceback, and would run code of the exception's class in the worker.
 """
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from traceback import walk_tb
 from types import FunctionType, TracebackType
 
@@ -35,16 +36,30 @@ def copy_error(error: BaseException) -> list[ErrorCopy]:
     return copies
 
 
-def rebuild_error(copies: Sequence[ErrorCopy]) -> BaseException:
-    """Returns an exception with the class name, message, traceback and causes of the original."""
+def rebuild_error(copies: Sequence[ErrorCopy], original: BaseException | None = None) -> BaseException:
+    """Returns an exception with the class name, message, traceback and causes of the copied one.
+
+    With the `original`, it has that class too, unless the class needs its attributes to print the message.
+    """
     first, *causes = copies
-    error: BaseException = type(first.kind, (Exception,), {"__module__": first.module})(first.message)
+    error = _create_error(first, original)
     error.__cause__ = rebuild_error(causes) if causes else None
     for module, file, function, line in reversed(first.frames):
         code = _empty_frame.__code__.replace(co_filename=file, co_name=function, co_qualname=function)
         frame = FunctionType(code, {"__name__": module})().gi_frame
         error.__traceback__ = TracebackType(error.__traceback__, frame, -1, line)
     return error
+
+
+def _create_error(copy: ErrorCopy, original: BaseException | None) -> BaseException:
+    if original is not None:
+        with suppress(Exception):  # the class may override anything
+            error = type(original).__new__(type(original))
+            error.args = (copy.message,)
+            if str(error) == copy.message:
+                return error
+    stand_in: type[Exception] = type(copy.kind, (Exception,), {"__module__": copy.module})
+    return stand_in(copy.message)
 
 
 def _empty_frame() -> Iterator[None]:

@@ -37,7 +37,6 @@ ALLOWED = {
     "engine/leaseforge/model/retry_policy.py: _payload",
     "engine/leaseforge/model/retry_policy.py: _revision",
     # Members of our own public classes, which users must not use.
-    "engine/leaseforge/client/compat.py: _acknowledged",
     "engine/leaseforge/client/default.py: _store_job",
     "engine/leaseforge/celery/app.py: _find_task",
     "engine/leaseforge/celery/result.py: _make_deferred_call",

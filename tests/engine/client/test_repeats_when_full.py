@@ -75,8 +75,7 @@ def run_and_remove(line):
     return ids
 
 
-@pytest.mark.parametrize("how", ["list", "generator", "asyncio", "first release"])
-@pytest.mark.filterwarnings("ignore:enqueue_many")
+@pytest.mark.parametrize("how", ["list", "generator", "asyncio"])
 def test_a_list_that_is_repeated_after_store_full_runs_each_job_once(line, client, how):
     jobs, async_client = make_jobs(), AsyncClient(line.url)
     with asyncio.Runner() as runner:
@@ -84,7 +83,6 @@ def test_a_list_that_is_repeated_after_store_full_runs_each_job_once(line, clien
             "list": lambda: client.enqueue_many(jobs),
             "generator": lambda: client.enqueue_many(job for job in jobs),
             "asyncio": lambda: runner.run(async_client.enqueue_many(jobs)),
-            "first release": lambda: client.enqueue_many(jobs, durability="local"),
         }[how]
         with filling_halfway(line):
             enqueue_all()

@@ -14,6 +14,7 @@ from sqlalchemy.orm import Session, SessionTransaction, scoped_session
 from leaseforge.client.default import aenqueue_many, default_client
 from leaseforge.model.errors import BadInput, FieldProblem, LeaseforgeError
 from leaseforge.model.jobs import NewJob
+from leaseforge.tasks.step_writes import note_write
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session
@@ -44,7 +45,10 @@ def enqueue_on_commit(
     """
     if not isinstance(job, NewJob):
         raise BadInput([FieldProblem("job", "must be created with task.job(...) or named_job(...)")])
-    _pending.setdefault(_innermost_transaction(_sync_session(session)), []).append(job)
+    sync_session = _sync_session(session)
+    _pending.setdefault(_innermost_transaction(sync_session), []).append(job)
+    outermost = sync_session.get_transaction()
+    note_write(outermost, lambda: sync_session.get_transaction() is outermost)
 
 
 def _sync_session(session: object) -> Session:

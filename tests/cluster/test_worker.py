@@ -64,7 +64,7 @@ async def test_pages_store_jobs_on_other_nodes_where_a_cancellation_reaches_them
     async def crawl(ctx, page: int):
         ctx.enqueue(row, queue=QUEUES[page % 2])
         if page < 3:
-            raise Continue(payload=page + 1)
+            return Continue(payload=page + 1)
 
     async with (
         AsyncClient(cluster.url) as client,

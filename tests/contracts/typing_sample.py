@@ -16,6 +16,7 @@ from leaseforge import (
     AsyncSteps,
     Client,
     Context,
+    Continue,
     Job,
     JobHandle,
     JobRef,
@@ -177,6 +178,35 @@ async def mistakes(client: Client, async_client: AsyncClient, ctx: Context[Shop]
     ctx.add_to_batch(charge, Image(1))  # mistake: wrong payload type
     client.batch([], then=nightly)  # mistake: a task instead of a job
     print(ctx.state.onwer)  # mistake: misspelt attribute
+
+
+@task
+def count_rows(page: int = 1) -> int | Continue:
+    return Continue(payload={"page": page + 1}) if page < 3 else page
+
+
+@task
+async def copy_rows(ctx: Context, page: int) -> Continue | None:
+    if page < 0:
+        raise Continue(payload=0)  # mistake: it must be returned
+    return Continue(payload=page + 1) if page < 3 else None
+
+
+@task
+def scan(ctx: Context, filters: dict[str, Any]) -> list[int] | Continue:
+    return Continue() if filters else []
+
+
+@task
+async def poll(filters: dict[str, Any]) -> str | Continue:
+    return Continue(after=5) if filters else ""
+
+
+def results_of_paging_tasks() -> None:
+    assert_type(scan.enqueue({}).result(), list[int])
+    assert_type(poll.enqueue({}).result(), str)
+    assert_type(count_rows.enqueue().result(), int)
+    assert_type(copy_rows.enqueue(1).result(), None)
 
 
 def find_order(number: int) -> Order:

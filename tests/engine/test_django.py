@@ -386,8 +386,8 @@ def test_wait_without_await_sends_the_status_failed(tasks, backend, redis_url, s
     assert (backend.client.job(result.id).reason, statuses) == ("bad_step", ["READY", "RUNNING", "FAILED"])
 
 
-def test_error_after_the_continue_of_a_step_sends_the_status_failed(tasks, redis_url, statuses):
-    tasks.fail_after_continue.enqueue()
+def test_continue_of_a_step_sends_the_status_failed(tasks, redis_url, statuses):
+    tasks.continue_in_step.enqueue()
 
     run_jobs(redis_url)
 

@@ -175,13 +175,15 @@ async def speaks_until_cancelled(ctx: Context) -> None:
 
 
 @task
-def interrupted(ctx: Context, how: str) -> None:
+def interrupted(ctx: Context, how: str) -> Continue | None:
     """Needs a second attempt, unless `how` is empty."""
     note(ctx, "start")
     time.sleep(0.01)
-    errors = {"fail": OSError(), "snooze": Retry(after=0.01, counts=False), "continue": Continue()}
+    errors = {"fail": OSError(), "snooze": Retry(after=0.01, counts=False)}
     if how == "sleep":
         Steps().sleep("nap", 0.01)
+    elif how == "continue" and ctx.attempt == 1:
+        return Continue()
     elif how and ctx.attempt == 1:
         raise errors[how]
     note(ctx, "end")

@@ -21,9 +21,9 @@ def apply_event(ctx: Context, number: int) -> int:
 
 
 @task(name="import_pages", queue="events")
-def import_pages(pages: list[int]) -> list:
+def import_pages(pages: list[int]) -> list | Continue:
     if len(pages) < 3:
-        raise Continue(payload={"pages": [*pages, len(pages) + 1]}, after=300 if pages == [1] else 0)
+        return Continue(payload={"pages": [*pages, len(pages) + 1]}, after=300 if pages == [1] else 0)
     return [pages, request_id.get()]
 
 

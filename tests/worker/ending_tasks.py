@@ -33,7 +33,7 @@ def end(ending, folder):
         case "Retry, other payload" | "snooze, other payload":
             raise Retry(after=3600, payload=payload, counts=ending.startswith("Retry"))
         case "Continue":
-            raise leaseforge.Continue(after=3600, payload=payload)
+            return leaseforge.Continue(after=3600, payload=payload)
 
 
 @task(retry_delay=3600)

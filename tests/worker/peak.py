@@ -55,7 +55,7 @@ class Peak:
                 raise errors[how]
             match how:
                 case "continue" if ctx.attempt < options.get("parts", 2):
-                    raise Continue
+                    return Continue()
                 case "gate":
                     await self.gate.wait()
                 case "log":

@@ -4,7 +4,6 @@ import signal
 import uuid
 from dataclasses import dataclass
 from hashlib import sha256
-from typing import Any
 
 import msgspec
 import pytest
@@ -44,7 +43,7 @@ def typed(items: set[int] | None = None, record: Record | None = None, models: l
 
 
 @task
-def untyped(items: Any) -> None: ...
+def as_lists(items: dict[str, list[list[int]]]) -> None: ...
 
 
 def inside_a_task(create):
@@ -66,7 +65,7 @@ def children(job, earlier=()):
         lambda items: named_job("untyped", {"items": [set(items)]}),
         lambda items: named_job("untyped", Row(set(items))),
         lambda items: named_job("untyped", {frozenset(items), frozenset({1, "a", None})}),
-        lambda items: inside_a_task(lambda: untyped.job({"nested": (set(items),)})),
+        lambda items: inside_a_task(lambda: as_lists.job({"nested": (set(items),)})),
     ],
 )
 def test_child_is_kept_if_only_the_order_of_a_set_differs(create):

@@ -1,12 +1,13 @@
 """`Continue` ends one part of a long job."""
 
 import asyncio
+from contextlib import suppress
 from datetime import timedelta
 
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge import AsyncSteps, Client, Continue, EagerError, Retry, Steps, Worker, current_context, task
+from leaseforge import AsyncSteps, Client, Continue, EagerError, Middleware, Retry, Steps, Worker, current_context, task
 from leaseforge.testing import EagerClient, run_task
 from tests.support.live_queue import LiveQueue
 
@@ -57,7 +58,7 @@ def test_each_page_has_its_own_attempts_and_stores_its_follow_ups_once(run, queu
         if not current_context().is_last_attempt:
             raise ConnectionError
         if page < 3:
-            raise Continue(payload={"page": page + 1})
+            return Continue(payload={"page": page + 1})
 
     job = run(crawl.job(), store)
 
@@ -74,7 +75,7 @@ def test_steps_start_again_without_a_new_payload(run):
     @task
     def drain():
         if Steps().run("take", rows.pop) > 1:
-            raise Continue
+            return Continue()
 
     assert (run(drain.job()).state, rows) == ("completed", [])
 
@@ -84,7 +85,7 @@ def test_batch_waits_for_the_members_of_every_page(client, work):
     def crawl(page: int):
         if page:
             current_context().add_to_batch(crawl.job(0))
-            raise Continue(payload={"page": page - 1})
+            return Continue(payload={"page": page - 1})
 
     @task
     def report():
@@ -99,7 +100,7 @@ def test_batch_waits_for_the_members_of_every_page(client, work):
 def test_job_between_two_pages_is_scheduled_with_its_unique_key_and_its_reason_in_the_log(client, work):
     @task(unique="crawl", search=["page"])
     def crawl(page: int):
-        raise Continue("page 1 is done", payload={"page": 2}, after=3600, priority=7)
+        return Continue("page 1 is done", payload={"page": 2}, after=3600, priority=7)
 
     ref = client.enqueue(crawl.job(1))
     work(crawl)
@@ -116,7 +117,9 @@ def test_job_between_two_pages_is_scheduled_with_its_unique_key_and_its_reason_i
 def test_expiry_is_removed_or_counts_from_the_due_time(client, work, end, expires):
     @task(expires=600)
     def crawl():
-        raise end(after=3600, expires=expires)
+        if end is Retry:
+            raise Retry(after=3600, expires=expires)
+        return Continue(after=3600, expires=expires)
 
     ref = client.enqueue(crawl.job())
     work(crawl)
@@ -133,7 +136,7 @@ def test_used_signal_is_forgotten_and_one_for_a_later_page_stays(client, work):
     def crawl(page: int):
         seen.append((Steps().wait_for(f"page {page}"), Steps().wait_for("go")))
         if page == 1:
-            raise Continue(payload={"page": 2})
+            return Continue(payload={"page": 2})
 
     ref = client.enqueue(crawl.job(1))
     for name in ("page 1", "page 2", "go"):
@@ -148,7 +151,7 @@ def test_used_signal_is_forgotten_and_one_for_a_later_page_stays(client, work):
 def test_each_page_renews_the_unique_key(redis_url, work):
     @task(queue="line")
     def crawl():
-        raise Continue(after=3600)
+        return Continue(after=3600)
 
     with LiveQueue(redis_url) as queue:
         queue.add("crawl", unique_key="shop", unique_ttl_ms=600_000)
@@ -165,60 +168,131 @@ def test_retry_with_another_payload_warns_of_the_follow_ups_that_it_drops(client
         Worker([page_with_retry], redis_url=redis_url, queues="default").run_until_idle()
 
     [line] = client.job_log(ref)
-    assert "raise Continue" in line.text
+    assert "return Continue" in line.text
     assert [entry["jobs"] for entry in logs if entry["event"] == "follow_ups_dropped"] == [1]
     assert client.job(ref).follow_ups == 1
 
 
-@pytest.mark.parametrize(
-    ("other", "state"), [(Continue(), "scheduled"), (OSError(), "retrying"), (Retry(), "retrying")]
-)
-@pytest.mark.parametrize("in_steps", [False, True])
-def test_continue_beside_another_exception_is_ignored(other, state, in_steps):
-    async def end(error):
-        await asyncio.sleep(0)
-        raise error
+def raises():
+    raise Continue(payload={"page": 2})
 
+
+def swallows():
+    with suppress(Exception):
+        raises()
+
+
+def returns_what_it_caught():
+    try:
+        raises()
+    except Continue as error:
+        return error
+
+
+def replaces_it_with_an_error():
+    try:
+        raises()
+    except Exception as error:
+        raise OSError from error
+
+
+def raises_in_a_group():
+    raise ExceptionGroup("both", [OSError(), Continue(payload={"page": 2})])
+
+
+def next_page():
+    return Continue(payload={"page": 2})
+
+
+def drops_it():
+    next_page()
+
+
+MISTAKES = [raises, swallows, returns_what_it_caught, replaces_it_with_an_error, raises_in_a_group, drops_it]
+
+
+@pytest.mark.parametrize("body", MISTAKES)
+def test_job_that_does_not_return_its_continue_is_dead_at_the_same_page(run, body):
     @task
-    async def crawl(page: int):
-        errors = [Continue(payload={"page": 2}), other]
-        if in_steps:
-            await asyncio.gather(*(AsyncSteps().run(str(n), end, error) for n, error in enumerate(errors)))
-        raise ExceptionGroup("both", errors)
-
-    result = run_task(crawl.job(1))
-
-    assert (result.state, result.next_payload) == (state, b'{"page":2}' if state == "scheduled" else None)
-
-
-@pytest.mark.parametrize(
-    ("problem", "kind"), [(None, None), ("branch", "OSError"), ("cleanup", "OSError"), ("no await", "bad_step")]
-)
-def test_continue_from_a_step_does_not_hide_another_problem(run, problem, kind):
-    async def next_page():
-        raise Continue(payload={"page": 2})
-
-    async def write(place):
-        if place == problem:
-            raise OSError
-
-    @task(max_attempts=1)
-    async def crawl(page: int):
-        if page == 2:
-            return
-        if problem == "no await":
-            AsyncSteps().approval("check", "Go on?")
-        try:
-            async with asyncio.TaskGroup() as group:
-                group.create_task(AsyncSteps().run("next", next_page))
-                group.create_task(write("branch"))
-        finally:
-            await write("cleanup")
+    def crawl(page: int):
+        current_context().enqueue("row")
+        return body()
 
     job = run(crawl.job(1))
 
-    assert (job.error and job.error.kind, job.payload) == (kind, b'{"page":1}' if problem else b'{"page":2}')
-    assert not job.history[0].step
+    assert (job.reason, job.attempts, job.payload, job.follow_ups) == ("bad_continue", 1, b'{"page":1}', 0)
+    assert "`return Continue(...)`" in job.error.message
+
+
+@pytest.mark.parametrize("body", [*MISTAKES, next_page, lambda: Continue])
+def test_step_with_a_continue_is_not_stored(body):
+    @task
+    def crawl(page: int):
+        with suppress(Exception):
+            Steps().run("page", body)
+
+    result = run_task(crawl.job(1))
+
+    assert (result.reason, result.steps) == ("bad_step", ())
+    assert "`return Continue(...)`" in result.error.message
+
+
+@task(isolate=True)
+def raises_in_a_child(page: int):
+    swallows()
+
+
+@pytest.mark.slow
+def test_isolated_job_that_raises_continue_goes_on_after_the_fix(client, work):
+    @task(name="raises_in_a_child")
+    def fixed(page: int) -> int | Continue:
+        return next_page() if page == 1 else page
+
+    ref = client.enqueue(raises_in_a_child.job(1))
+    work(raises_in_a_child)
+    reason = client.job(ref).reason
+    client.retry(ref)
+    work(fixed)
+
+    assert (reason, client.result(ref.id, fixed)) == ("bad_continue", 2)
+
+
+@task
+def counts(page: int) -> int | Continue:
+    return next_page() if page == 1 else page
+
+
+@task
+async def counts_async(page: int) -> int | Continue:
+    return counts(page)
+
+
+async def test_direct_call_raises_outside_a_job():
+    assert (counts(2), await counts_async(2)) == (2, 2)
+    with pytest.raises(Continue, match="direct call runs only one part"):
+        counts(1)
+    with pytest.raises(Continue, match="direct call runs only one part"):
+        await task(name="pages")(async_next_page)()
+
+
+async def async_next_page():
+    return next_page()
+
+
+def test_task_may_return_the_continue_of_a_task_that_it_calls(run):
+    assert run(counts_async.job(1)).result == b"2"
+
+
+def test_bare_class_continues_and_middleware_gets_it_as_the_result():
+    class Record(Middleware):
+        def after(self, ctx, result):
+            results.append(result)
+
+    results = []
+
+    assert run_task(task(name="bare")(lambda: Continue).job()).state == "scheduled"
+    assert run_task(counts.job(1), middleware=[Record()]).next_payload == b'{"page":2}'
+    assert [type(result) for result in results] == [Continue]
 
 
 def test_page_whose_step_was_left_out_is_not_finished():
@@ -228,7 +302,7 @@ def test_page_whose_step_was_left_out_is_not_finished():
             await asyncio.Event().wait()
         except asyncio.CancelledError:
             await asyncio.gather(AsyncSteps().run("write", list), return_exceptions=True)
-        raise Continue(payload={"page": 2})
+        return Continue(payload={"page": 2})
 
     result = run_task(crawl.job(1))
 
@@ -239,7 +313,7 @@ def test_payload_that_the_task_cannot_take_stores_nothing(run):
     @task
     def crawl(page: int):
         current_context().enqueue("row")
-        raise Continue(payload={"pages": 2})
+        return Continue(payload={"pages": 2})
 
     job = run(crawl.job(1))
 
@@ -254,7 +328,7 @@ def test_payload_in_place_of_the_reason_is_refused():
 def test_eager_mode_refuses_a_job_that_never_ends():
     @task
     def crawl():
-        raise Continue
+        return Continue()
 
     with pytest.raises(EagerError, match="100 attempts"):
         EagerClient().enqueue(crawl.job())

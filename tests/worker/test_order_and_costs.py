@@ -22,16 +22,16 @@ def note(path: str, text: str) -> None:
 
 
 @task(**ORDERED, cost=100)
-def crawl(path: str, page: int = 1) -> None:
+def crawl(path: str, page: int = 1) -> Continue | None:
     note(path, f"page{page}")
     current_context().enqueue(note.job(path, f"row{page}"))
     if page < 3:
-        raise Continue(payload={"path": path, "page": page + 1}, after=0.02, cost=30 if page == 2 else None)
+        return Continue(payload={"path": path, "page": page + 1}, after=0.02, cost=30 if page == 2 else None)
 
 
 @task(**ORDERED, cost=100, isolate=True)
-def crawl_isolated(path: str, page: int = 1) -> None:
-    crawl(path, page)
+def crawl_isolated(path: str, page: int = 1) -> Continue | None:
+    return crawl(path, page)
 
 
 @task(**ORDERED)

@@ -360,18 +360,3 @@ async def test_step_enqueues_a_job_once_and_returns_its_handle(store, redis_url,
 
         assert await client.result(job, timeout=30) == 7
         assert await all_ended(store, 2) == {JobState.COMPLETED: 2}
-
-
-async def test_worker_warns_once_of_a_value_that_becomes_a_string(store, redis_url, client):
-    @task
-    def make_ids() -> None:
-        Steps().run("id", uuid.uuid4)
-
-    with capture_logs() as lines:
-        async with a_worker(redis_url, make_ids):
-            await client.enqueue_many([make_ids.job(), make_ids.job()])
-            await all_ended(store, 2)
-
-    assert [(line["step"], line["value_type"]) for line in lines if line["event"] == "step_value_changed"] == [
-        ("id", "UUID")
-    ]

@@ -3,9 +3,7 @@
 import asyncio
 import contextlib
 import inspect
-import time
-from concurrent.futures import ThreadPoolExecutor
-from contextvars import ContextVar, copy_context
+from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypedDict
@@ -14,8 +12,7 @@ import pytest
 from structlog.testing import capture_logs
 
 import leaseforge
-from leaseforge import Client, Continue, PermanentFailure, Retry, Steps, Worker, carry, current_context, task
-from leaseforge import Retry as TryLater
+from leaseforge import Client, Continue, PermanentFailure, Retry, Worker, carry, current_context, task
 from leaseforge.client.default import redirect_to
 from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.model import carried, limits, mistakes
@@ -24,8 +21,6 @@ from leaseforge.testing import EagerClient, run_task
 from leaseforge_worker.jobs.job import Stop
 from tests.support import eventually, eventually_sync
 from tests.worker.workers import a_worker
-
-EXPECTED = (OSError, Retry)
 
 
 @pytest.fixture(autouse=True)
@@ -51,280 +46,27 @@ def fail(error):
     raise error
 
 
-# Exceptions without an effect
-
-
-def catches_continue():
-    try:
-        raise Continue(payload={})
-    except Exception:
-        return
-
-
-def catches_the_class():
-    try:
-        raise leaseforge.Continue
-    except Exception:
-        return
-
-
-def suppresses_retry():
-    with contextlib.suppress(Exception):
-        raise Retry(after=5)
-
-
-def catches_retry_and_continues():
-    suppresses_retry()
-    raise Continue
-
-
-def catches_retry_in_a_step():
-    Steps().run("call", suppresses_retry)
-
-
-def swallows_a_helpers_continue():
-    try:
-        (lambda: fail(Continue(payload={})))()
-    except KeyError as error:
-        return str(error)
-    except Exception:
-        pass
-
-
-def suppresses_a_helpers_retry():
-    with contextlib.suppress(Exception):
-        waits_briefly()
-
-
-async def swallows_a_coroutines_retry():
-    with contextlib.suppress(Exception):
-        await call_busy_api()
-
-
-def forgets_raise():
-    Continue(payload={})
-
-
-class RateLimited(Retry):
-    def __init__(self):
-        super().__init__(after=60)
-
-
-def forgets_raise_of_a_subclass():
-    RateLimited()
+# The logs of a warning
 
 
 def waits_for_milliseconds():
-    raise Retry(after=3_600_000)
-
-
-@pytest.mark.parametrize(
-    ("body", "state", "advice"),
-    [
-        (catches_continue, "completed", "Put `except Continue: raise` before"),
-        (catches_the_class, "completed", "Put `except Continue: raise` before"),
-        (suppresses_retry, "completed", "Put `except Retry: raise` before"),
-        (catches_retry_and_continues, "scheduled", "Put `except Retry: raise` before"),
-        (catches_retry_in_a_step, "completed", "Put `except Retry: raise` before"),
-        (swallows_a_helpers_continue, "completed", "Put `except Continue: raise` before"),
-        (suppresses_a_helpers_retry, "completed", "Put `except Retry: raise` before"),
-        (swallows_a_coroutines_retry, "completed", "Put `except Retry: raise` before"),
-        (forgets_raise, "completed", "Write `raise Continue(...)`"),
-        (forgets_raise_of_a_subclass, "completed", "Write `raise Retry(...)`"),
-        (waits_for_milliseconds, "retrying", "waits at most 30 days"),
-    ],
-)
-def test_exception_without_its_effect_warns(body, state, advice):
-    with capture_logs() as logs:
-        result = run_task(task(body).job())
-
-    [line] = result.log
-    assert (result.state, advice in line) == (state, True)
-    assert [f"warning: {each}" for each in advice_in(logs)] == [line]
-
-
-def handles_retry():
-    try:
-        raise Retry
-    except Retry:
-        return "from the cache"
-
-
-def handles_an_alias():
-    try:
-        raise TryLater
-    except TryLater:
-        return "from the cache"
-
-
-def handles_a_tuple():
-    with contextlib.suppress(*EXPECTED):
-        raise RateLimited
-
-
-def inspects_the_error():
-    try:
-        raise Continue
-    except Exception as error:
-        return isinstance(error, leaseforge.Continue)
-
-
-def lets_continue_pass():
-    try:
-        raise Continue
-    except Continue:
-        raise
-    except Exception:
-        return
-
-
-def prepares_a_retry():
-    later = Retry(after=5)
-    if not time.time():
-        raise later
-
-
-def tolerates_a_failed_call():
-    with contextlib.suppress(Exception):
-        fail(PermanentFailure())
-
-
-def tolerates_a_failed_step():
-    with contextlib.suppress(Exception):
-        Steps().run("call", lambda: fail(Retry(max_attempts=1)))
-
-
-def fails_after_catching():
-    suppresses_retry()
-    raise OSError
-
-
-async def continues_in_two_branches():
-    async def branch():
-        raise Continue
-
-    async with asyncio.TaskGroup() as group:
-        group.create_task(branch())
-        group.create_task(branch())
-
-
-async def call_busy_api():
-    await asyncio.sleep(0)
-    raise Retry(after=5)
-
-
-async def inspects_gathered_results():
-    results = await asyncio.gather(call_busy_api(), call_busy_api(), return_exceptions=True)
-    return [isinstance(result, Retry) for result in results]
-
-
-async def handles_a_group():
-    try:
-        async with asyncio.TaskGroup() as group:
-            group.create_task(call_busy_api())
-    except* Retry:
-        pass
-
-
-def inspects_a_future():
-    with ThreadPoolExecutor() as pool:
-        return isinstance(pool.submit(copy_context().run, waits_briefly).exception(), Retry)
-
-
-def waits_briefly():
-    raise Retry(after=5)
-
-
-async def inspects_what_a_helper_has_caught():
-    async def settle(call):
-        try:
-            return await call
-        except Exception as error:
-            return error
-
-    return isinstance(await settle(call_busy_api()), Retry)
-
-
-def handles_a_helpers_retry():
     with contextlib.suppress(Retry):
-        waits_briefly()
-
-
-def keeps_a_helpers_retry():
-    try:
-        waits_briefly()
-    except (OSError, Exception) as error:
-        return repr(error)
-
-
-def ignores_a_group():
-    try:
-        waits_briefly()
-    except* Exception:
-        pass
-
-
-async def ignores_gathered_errors():
-    with contextlib.suppress(Exception):
-        await asyncio.gather(call_busy_api())
-
-
-async def ignores_errors_after_a_wait():
-    [done], _ = await asyncio.wait([asyncio.create_task(call_busy_api())])
-    with contextlib.suppress(Exception):
-        done.result()
-
-
-def ignores_a_futures_error():
-    with ThreadPoolExecutor() as pool, contextlib.suppress(Exception):
-        pool.submit(copy_context().run, waits_briefly).result()
-
-
-@pytest.mark.parametrize(
-    "body",
-    [
-        inspects_gathered_results,
-        handles_a_group,
-        inspects_a_future,
-        inspects_what_a_helper_has_caught,
-        handles_a_helpers_retry,
-        keeps_a_helpers_retry,
-        ignores_a_group,
-        ignores_gathered_errors,
-        ignores_errors_after_a_wait,
-        ignores_a_futures_error,
-        handles_retry,
-        handles_an_alias,
-        handles_a_tuple,
-        inspects_the_error,
-        lets_continue_pass,
-        prepares_a_retry,
-        tolerates_a_failed_call,
-        tolerates_a_failed_step,
-        fails_after_catching,
-        continues_in_two_branches,
-    ],
-)
-def test_deliberate_use_of_an_exception_gets_no_warning(body):
-    with capture_logs() as logs:
-        assert run_task(task(body).job()).log == ()
-
-    assert logs == []
+        raise Retry(after=3_600_000)
 
 
 @task
 def thread():
-    swallows_a_helpers_continue()
+    waits_for_milliseconds()
 
 
 @task
 async def coroutine():
-    await asyncio.to_thread(catches_continue)
+    await asyncio.to_thread(waits_for_milliseconds)
 
 
 @task(isolate=True)
 def child():
-    swallows_a_helpers_continue()
+    waits_for_milliseconds()
 
 
 @pytest.mark.slow
@@ -335,17 +77,17 @@ def test_each_job_has_the_warning_and_the_worker_logs_it_once_for_each_task(clie
     with capture_logs() as logs:
         Worker(tasks, concurrency=2).run_until_idle(timeout=60)
 
-    assert [["except Continue" in line for line in log_of(client, job)] for job in jobs] == [[True]] * 9
+    assert [["at most 30 days" in line for line in log_of(client, job)] for job in jobs] == [[True]] * 9
     assert sorted(line["type"] for line in logs if line["event"] == "task_warning") == ["child", "coroutine", "thread"]
 
 
 def test_eager_mode_logs_the_warning_once(caplog):
-    swallows = task(catches_continue)
+    waits = task(waits_for_milliseconds)
 
     with capture_logs() as logs:
-        EagerClient().enqueue_many([swallows.job(), swallows.job()])
+        EagerClient().enqueue_many([waits.job(), waits.job()])
 
-    assert [(line["event"], line["type"]) for line in logs] == [("task_warning", "catches_continue")]
+    assert [(line["event"], line["type"]) for line in logs] == [("task_warning", "waits_for_milliseconds")]
     assert caplog.messages == []
 
 
@@ -353,9 +95,11 @@ def test_eager_mode_logs_the_warning_once(caplog):
 def test_script_without_a_structlog_setup_gets_the_warning_from_pythons_logger(monkeypatch, caplog, capsys, run):
     monkeypatch.setattr("structlog.is_configured", lambda: False)
 
-    run(task(catches_continue).job())
+    run(task(waits_for_milliseconds).job())
 
-    assert [(line.name, "'catches_continue'" in line.message) for line in caplog.records] == [("leaseforge", True)]
+    assert [(line.name, "'waits_for_milliseconds'" in line.message) for line in caplog.records] == [
+        ("leaseforge", True)
+    ]
     assert capsys.readouterr().out == ""
 
 
@@ -372,7 +116,7 @@ def test_subclass_of_permanent_failure_may_call_the_constructor_of_each_base():
     assert run_task(task(name="fetch")(lambda: fail(Gone())).job()).reason == "permanent"
 
 
-@pytest.mark.parametrize("returned", [Continue(payload={}), Retry(after=5), Continue])
+@pytest.mark.parametrize("returned", [Retry(after=5), Retry])
 def test_returned_exception_names_raise(returned):
     result = run_task(task(name="returns")(lambda: returned).job())
 

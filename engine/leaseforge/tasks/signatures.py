@@ -6,8 +6,11 @@ import sys
 import typing
 from collections.abc import Callable
 from functools import partial
-from types import SimpleNamespace
+from types import SimpleNamespace, UnionType
 from typing import Any
+
+from leaseforge.model.annotations import MISSING
+from leaseforge.model.retry_policy import Continue
 
 POSITIONAL = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
 _CONTEXT_NAME = re.compile(r"ctx|context|^_", re.IGNORECASE)
@@ -100,11 +103,20 @@ def resolve_annotation(function: Callable[..., Any], annotation: Any) -> Any:
     return Any if resolved in (inspect.Parameter.empty, object) else resolved
 
 
+def without_continue(annotation: Any) -> Any:
+    """Returns the type of a task's result: that of its last part."""
+    if annotation is Continue:
+        return None
+    if typing.get_origin(annotation) not in (typing.Union, UnionType):
+        return annotation
+    members = tuple(member for member in typing.get_args(annotation) if member is not Continue)
+    return typing.Union[members]  # noqa: UP007
+
+
 def resolve_return_annotation(function: Callable[..., Any]) -> Any:
-    """Returns the function's return type, or Any. The annotations of its parameters may be unknown."""
+    """Returns the function's return type, or MISSING. The annotations of its parameters may be unknown."""
     try:
-        annotation = getattr(function, "__annotations__", {}).get("return", Any)  # much faster than a signature
+        annotation = getattr(function, "__annotations__", {}).get("return", MISSING)  # much faster than a signature
     except Exception:  # Python 3.14 evaluates all annotations here
         annotation = lenient_signature(function).return_annotation
-    is_class = isinstance(annotation, type) and annotation is not inspect.Signature.empty
-    return annotation if is_class else resolve_annotation(function, annotation)
+    return annotation if isinstance(annotation, type) else resolve_annotation(function, annotation)

@@ -20,6 +20,7 @@ class SaveStep(msgspec.Struct, frozen=True, tag=True):
     error: StepError | None = None
     duration_ms: int = 0
     is_joint: bool = False
+    changed_types: str = ""
 
 
 class RetryChildren(msgspec.Struct, frozen=True, tag=True):

@@ -492,7 +492,7 @@ def test_each_page_of_continue_has_its_types_headers_limits_and_retries(app, cli
         if not request.retries:
             raise self.retry(args=[day], countdown=0)
         if day.day < 3:
-            raise leaseforge.Continue(payload={"day": day + timedelta(days=1)})
+            return leaseforge.Continue(payload={"day": day + timedelta(days=1)})
 
     result = (crawl.apply if mode == "apply" else crawl.apply_async)([first], headers={"a": 1}, soft_time_limit=60)
     run_jobs(app)
@@ -501,11 +501,26 @@ def test_each_page_of_continue_has_its_types_headers_limits_and_retries(app, cli
     assert (result.state, len(hooks)) == ("SUCCESS", 5)
 
 
+def test_raised_continue_is_not_retried_and_a_direct_call_raises(app, client):
+    @app.task(autoretry_for=(Exception,))
+    def crawl(is_raised):
+        if is_raised:
+            raise leaseforge.Continue
+        return leaseforge.Continue()
+
+    result = crawl.delay(True)
+    run_jobs(app)
+
+    assert (client.job(result.id).reason, client.job(result.id).attempts) == ("bad_continue", 1)
+    with pytest.raises(leaseforge.Continue):
+        crawl(False)
+
+
 def test_continue_is_no_exception_to_propagate(app):
     @app.task
     def crawl(page):
         if page < 3:
-            raise leaseforge.Continue(payload={"page": page + 1})
+            return leaseforge.Continue(payload={"page": page + 1})
         return page
 
     assert crawl.apply([1], throw=True).get() == 3
@@ -520,7 +535,7 @@ def test_continue_replaces_the_arguments_of_apply_after_a_retry_in_another_queue
         if len(pages) == 1:
             raise self.retry(queue="slow", countdown=0)
         if len(pages) == 2:
-            raise leaseforge.Continue(payload={"page": 2})
+            return leaseforge.Continue(payload={"page": 2})
 
     crawl.apply([1])
 

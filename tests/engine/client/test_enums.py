@@ -43,7 +43,10 @@ def test_worker_runs_a_task_that_is_declared_with_them(live_queue: LiveQueue, of
     declare = task(
         name=of("add"), queue=of(live_queue.name), priority=of(1), max_attempts=of(2), timeout=of(30), key=of("k")
     )
-    add = declare(lambda _ctx, number: number + 1)
+
+    @declare
+    def add(_ctx, number: int):
+        return number + 1
 
     with Client(live_queue.url) as client, Worker([add], redis_url=live_queue.url):
         jobs = [client.enqueue(add, of(1)), client.enqueue(of("add"), 2, queue=of(live_queue.name))]

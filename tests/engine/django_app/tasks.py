@@ -96,8 +96,10 @@ def retry(context: TaskContext, times: int, counts: bool) -> None:
 @task_options(search=["page"])
 @task()
 def crawl(page: int, then: dict | None = None, continues: bool = False) -> int:
+    if then and continues:
+        return Continue(payload=then)
     if then:
-        raise (Continue if continues else Retry)(payload=then)
+        raise Retry(payload=then)
     return page
 
 
@@ -124,19 +126,13 @@ def upload(backend: str) -> str:
 async def forget_await(continues: bool) -> None:
     _ = AsyncSteps().sleep("pause", 3600)
     if continues:
-        raise Continue
+        return Continue()
 
 
 @task_options(max_attempts=1)
 @task()
-def fail_after_continue() -> None:
-    def finish_page() -> None:
-        raise Continue
-
-    try:
-        Steps().run("page", finish_page)
-    finally:
-        raise OSError("cannot close the file")
+def continue_in_step() -> None:
+    Steps().run("page", lambda: Continue())
 
 
 @task_options(unique=lambda page: page, debounce=60, expires=3600)

@@ -168,7 +168,10 @@ def test_unset_fields_that_a_default_would_not_restore_are_sent() -> None:
     assert received.model_fields_set == {"id", "pet", "labels", "address"}
 
 
-@pytest.mark.parametrize("annotation", [Any, list[dict[str, Any]], tuple[Change, Any]])
+Fields = dict[str, str | float | list[str] | dict[str, Any] | None]
+
+
+@pytest.mark.parametrize("annotation", [list[Fields], tuple[Change, Fields]])
 def test_a_task_without_the_model_gets_all_fields(annotation: Any) -> None:
     payload = [Change(), Change()]
 
@@ -184,8 +187,8 @@ def test_search_fields_and_idempotency_keys_see_the_whole_model() -> None:
     assert idempotency_fields(job) == idempotency_fields(named_job("update", Change(name="Ada"), idempotency_key="k"))
 
 
-def test_an_excluded_field_warns_the_sender() -> None:
-    with pytest.warns(UserWarning, match=r"Event\.weight has exclude=True"):
+def test_an_excluded_field_that_is_set_is_refused() -> None:
+    with pytest.raises(BadInput, match=r"\.weight: would change .* exclude=True"):
         echo_task(Event).job(Event(weight=9))
 
 

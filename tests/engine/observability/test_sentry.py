@@ -55,7 +55,7 @@ async def waits(ctx):
 @task
 def polls(ctx):
     if ctx.attempt == 1: raise Retry()
-    if ctx.attempt == 2: raise Continue()
+    if ctx.attempt == 2: return Continue()
 @task
 async def cancelled(ctx):
     Client().cancel(ctx.job_id)

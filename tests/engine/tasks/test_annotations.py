@@ -17,7 +17,7 @@ from pydantic import BaseModel, Field, HttpUrl
 
 from leaseforge import App, BadInput, Schedule, Steps, TaskError, task
 from leaseforge.tasks.registry import Registry
-from leaseforge.testing import run_task
+from leaseforge.testing import EagerClient, run_task
 
 
 class Colour(Enum):
@@ -145,11 +145,12 @@ def test_context_after_other_parameters_gets_a_warning_with_the_fix():
         define("from leaseforge import Context\n@task\ndef run(url: str, ctx: Context): ...").prepare()
 
 
-def test_result_with_an_unusable_annotation_is_plain_json():
-    run = define("@task\ndef run() -> 'Nowhere': return Event(1)")
+def test_result_with_an_unusable_annotation_must_be_plain_json():
+    run, client = define("@task\ndef run(is_plain) -> 'Nowhere': return [1] if is_plain else Event(1)"), EagerClient()
 
-    with pytest.warns(UserWarning, match="its result.*plain JSON values"):
-        assert run.decode_result(run_task(run).stored) == {"id": 1}
+    assert client.result(client.enqueue(run.job(True))) == [1]
+    with pytest.raises(TaskError, match=r"the Event in result .* cannot resolve the annotation of its result"):
+        client.result(client.enqueue(run.job(False)))
 
 
 @pytest.mark.parametrize("parameters", ["value: Annotation", "ctx, value: Annotation"])
@@ -159,17 +160,19 @@ def test_result_with_an_unusable_annotation_is_plain_json():
         (Event, Refund(1, amount=9), "Refund arrives as Event"),
         (dict[str, Batch], {"a": Batch([Event(1), Refund(2)])}, "Refund arrives as Event"),
         (User, Admin(userId=1), "Admin arrives as User"),
-        (Address, {"city": "Bonn", "street": "Markt"}, "the key `street` does not arrive"),
-        (Event | None, {"id": 1, "amount": 9}, "the key `amount` does not arrive"),
         (bytes, "text", "text arrives as different bytes"),
         (list[bytes], ("text",), "text arrives as different bytes"),
     ],
 )
-def test_value_that_its_annotation_changes_is_accepted_with_a_warning(parameters, annotation, value, loss):
-    with pytest.warns(UserWarning, match=f"task 'run': in `value`, {loss}") as caught:
-        job = echo(parameters, annotation).job(value)
+def test_value_that_its_annotation_changes_is_refused(parameters, annotation, value, loss):
+    with pytest.raises(BadInput, match=f"^value.*: would change in task 'run': {loss}"):
+        echo(parameters, annotation).job(value)
 
-    assert [warning.filename for warning in caught] == [__file__]
+
+@pytest.mark.parametrize("annotation", [Address, Event | None])
+def test_keys_that_the_annotation_does_not_name_are_dropped(annotation):
+    job = echo("value: Annotation", annotation).job({"id": 1, "city": "Bonn", "street": "Markt"})
+
     assert run_task(job).state == "completed"
 
 

@@ -143,7 +143,7 @@ def test_bytes_need_their_annotation() -> None:
 
     assert run_task(send.job(b"\xff")).result == b"\xff"
     for files in (b"\xff", {"logo": [b"\xff"]}, {1: (b"\xff",)}):
-        with pytest.raises(BadInput, match="bytes would arrive as text"):
+        with pytest.raises(BadInput, match=r"Annotate it as `files: .*bytes"):
             send.job(b"", files)
 
 

@@ -120,8 +120,10 @@ def test_only_a_completion_takes_follow_ups_along() -> None:
         return len(settlement.follow_ups)
 
     assert follow_ups(outcomes.failure_from(RuntimeError("no"))) == 0
-    assert follow_ups(outcomes.encode_result(object())) == 0  # a result that is no JSON is a failure
-    assert follow_ups(outcomes.encode_result(None)) == 1
+    assert (
+        follow_ups(outcomes.encode_result(object(), task(name="any")(lambda: None))) == 0
+    )  # a result that is no JSON is a failure
+    assert follow_ups(outcomes.encode_result(None, task(name="any")(lambda: None))) == 1
 
 
 def test_nothing_can_follow_an_attempt_that_has_ended() -> None:

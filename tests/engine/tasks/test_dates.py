@@ -49,7 +49,7 @@ class FarTimestamp(datetime):
 
 
 @task
-def echo(value):
+def echo(value: datetime | int):
     return value
 
 
@@ -79,7 +79,10 @@ def test_subclass_of_datetime_is_stored_as_the_plain_value(options, text):
 
 
 def test_subclass_of_date_is_stored_as_the_plain_value_also_as_a_key():
-    job = echo.job({Day(2030, 1, 2): [Day(2030, 1, 3), None]})
+    @task
+    def plan(value: dict[date, list[date | None]]): ...
+
+    job = plan.job({Day(2030, 1, 2): [Day(2030, 1, 3), None]})
 
     assert job.payload == b'{"value":{"2030-01-02":["2030-01-03",null]}}'
 

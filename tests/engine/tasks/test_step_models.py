@@ -79,22 +79,10 @@ def test_result_without_an_annotation_has_all_fields():
     assert seen == [{"tool": "a", "limit": None}] * 2
 
 
-@pytest.mark.parametrize(
-    ("value", "annotation", "warning"),
-    [
-        (Price(cents=5), Price, "Price changes when it is validated again"),
-        (LongAnswer(text="yes", sources=[]), Answer, "LongAnswer arrives as Answer"),
-    ],
-)
-def test_result_that_changes_causes_the_warning_of_a_payload(value, annotation, warning):
-    def work(argument): ...
+def test_result_that_arrives_as_its_base_class_causes_a_warning():
+    with pytest.warns(UserWarning, match="step 'make', LongAnswer arrives as Answer"):
+        outcome, _ = run_step(LongAnswer(text="yes", sources=[]), Answer)
 
-    work.__annotations__["argument"] = annotation
-
-    with pytest.warns(UserWarning, match=f"in `argument`, {warning}"):
-        task(work).job(value)
-    with pytest.warns(UserWarning, match=f"step 'make', {warning}"):
-        outcome, _ = run_step(value, annotation)
     assert outcome.state == "completed"
 
 

@@ -229,17 +229,20 @@ def now() -> datetime:
 @pytest.mark.parametrize(
     ("result", "changed"),
     [
-        (datetime.now(UTC), "datetime"),
-        (uuid.uuid4(), "UUID"),
-        ({"prices": [Decimal("9.90")]}, "Decimal"),
-        (Order(Decimal(1)), "Decimal"),
-        ({7: "ada"}, "int"),
-        (Colour.RED, "Colour"),
+        (datetime.now(UTC), "datetime in result"),
+        (uuid.uuid4(), "UUID in result"),
+        ({"prices": [Decimal("9.90")]}, "Decimal in result.prices[0]"),
+        (Order(Decimal(1)), "Order in result"),
+        ({7: "ada"}, "int in a key of result"),
+        (Colour.RED, "Colour in result"),
+        ([float("nan")], "float in result[0]"),
     ],
 )
-def test_value_that_becomes_a_string_causes_a_warning(result, changed):
-    with pytest.warns(UserWarning, match=f"step 'a' returns a string in place of {changed}: .* annotation"):
-        run(lambda steps: steps.run("a", lambda: result)).raise_if_failed()
+def test_value_that_changes_its_type_may_be_ignored_but_not_used(result, changed):
+    used = run(lambda steps: str(steps.run("a", lambda: result)))
+
+    assert (used.reason, changed in used.error.message) == ("bad_step", True)
+    run(lambda steps: steps.run("a", lambda: result) is None).raise_if_failed()
 
 
 @pytest.mark.parametrize("function", [now, lambda: Size.LARGE, lambda: {"a": (1, "2", None)}])

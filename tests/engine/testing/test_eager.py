@@ -63,7 +63,7 @@ def test_arguments_and_results_go_through_json():
     def echo(day: date, plain) -> tuple[date, list]:
         return day, plain
 
-    job = echo.using(delay=3600).enqueue(date(2030, 1, 2), (date(2030, 1, 3),))
+    job = echo.using(delay=3600).enqueue(date(2030, 1, 2), ("2030-01-03",))
 
     assert job.result() == (date(2030, 1, 2), ["2030-01-03"])
 

@@ -17,5 +17,5 @@ def crawl(folder: str, page: int = 1) -> int:
         mark.touch()
         os.kill(os.getpid(), signal.SIGKILL)
     if page < PAGES:
-        raise Continue(payload={"folder": folder, "page": page + 1})
+        return Continue(payload={"folder": folder, "page": page + 1})
     return page

@@ -103,7 +103,7 @@ class Application:
                 self.calls[path, NEXT_PAGE] += 1
                 if self.calls[path, NEXT_PAGE] == 1:
                     await self.end_lease(current_context())
-                raise Continue(payload={"path": path + NEXT_PAGE, "parent": parent, "parent_step": parent_step})
+                return Continue(payload={"path": path + NEXT_PAGE, "parent": parent, "parent_step": parent_step})
             return [path.rstrip(NEXT_PAGE), parent]
 
         return flow

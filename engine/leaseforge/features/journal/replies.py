@@ -14,6 +14,7 @@ from leaseforge.core.transitions.steps import receive_replies_call
 from leaseforge.features.journal.changes import JobRecord
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.tables import find_ended, find_waiting_parents, read_jobs
+from leaseforge.model.changed_types import add_mark
 from leaseforge.model.jobs import JobState
 from leaseforge.model.steps import StepError
 from leaseforge.store.async_store import Store
@@ -51,4 +52,4 @@ def _outcome(child: JobRecord) -> bytes:
     if state == JobState.CANCELLED.encode() and child.fields.get("reason") == b"expired":
         return state + b" " + msgspec.json.encode(StepError("expired", "the child job has expired"))
     result = child.result if state == JobState.COMPLETED.encode() else None
-    return state + b" " + (result or b"")
+    return add_mark(state + b" " + (result or b""), child.fields.get("changed_types", b"").decode(errors="replace"))

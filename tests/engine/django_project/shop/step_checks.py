@@ -1,7 +1,7 @@
 """Steps and waits inside transactions, with and without a transaction of the test around them."""
 
 from django.contrib.auth.models import Group
-from django.db import transaction
+from django.db import connection, transaction
 from django.test import TestCase, TransactionTestCase
 
 from leaseforge import Steps, task
@@ -38,12 +38,28 @@ def run(body):
 
 
 class Cases:
-    def test_wait_that_rolls_a_step_back_is_refused(self):
-        for body in (atomic(create, wait), atomic(atomic(create), wait), atomic(create, atomic(wait))):
-            outcome = run(body)
+    def test_step_whose_writes_are_not_committed_is_not_stored(self):
+        def insert(steps):
+            sql = "WITH names AS (SELECT 'staff') INSERT INTO auth_group (name) SELECT * FROM names"
+            steps.run("create", lambda: connection.cursor().execute(sql) and None)
 
-            assert (outcome.state, outcome.reason) == ("dead", "bad_step")
-            assert "transaction of step 'create'" in outcome.error.message
+        def enqueue(steps):
+            steps.run("create", transaction.on_commit, list)
+
+        def create_in_savepoint(steps):
+            steps.run("create", atomic(lambda _: Group.objects.create().pk), None)
+
+        for part in (create, insert, enqueue, create_in_savepoint):
+            outcome = run(atomic(part))
+
+            assert (outcome.reason, outcome.steps, Group.objects.count()) == ("bad_step", (), 0), part
+            assert "step 'create' leaves writes or jobs in an open database transaction" in outcome.error.message
+
+    def test_step_that_only_reads_may_stay_inside_a_transaction(self):
+        def read(steps):
+            steps.run("read", lambda: len(Group.objects.select_for_update().filter(name="; DELETE FROM x")))
+
+        self.check(atomic(read, wait, lambda _: Group.objects.create()))
 
     def test_step_without_a_transaction_of_the_task_stays(self):
         self.check(in_order(create, wait))

@@ -89,7 +89,7 @@ def render(place: str):
     note(place)
     current_context().enqueue(pack.job(f"after-{place}"))
     if place == "isolated":
-        raise Continue(payload={"place": "page"})
+        return Continue(payload={"place": "page"})
 
 @task(queue="store")
 def pack(place: str): note(place)

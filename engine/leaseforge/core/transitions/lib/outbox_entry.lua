@@ -17,5 +17,5 @@ local function read_entry(packed)
   local origin, queue, _, _, payload, _, _, extra = struct.unpack('>' .. string.rep('I4c0', 8), packed)
   extra = extra ~= '' and cmsgpack.unpack(extra) or {}
   return { kind = string.match(origin, '^(%a+):') or 'follow_up', origin = origin, queue = queue, payload = payload,
-    batch = extra.batch_queue and extra.batch_queue .. '/' .. extra.batch }
+    batch = extra.batch_queue and extra.batch_queue .. '/' .. extra.batch, changed_types = extra.changed_types }
 end

@@ -1,0 +1,131 @@
+"""Finds the places at which an annotation names no type. JSON is not converted back there."""
+
+import inspect
+from collections.abc import Collection, Hashable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import is_dataclass
+from functools import cached_property
+from types import UnionType
+from typing import Annotated, Any, Final, NotRequired, Required, TypeVar, Union, get_args, get_origin, get_type_hints
+
+import msgspec
+
+from leaseforge.model.payloads import is_model, is_root_model
+
+Path = Sequence[str | int | None]
+"""The names and indexes that lead to a part of a value. None stands for a key of a dictionary."""
+MISSING: Final[Any] = inspect.Parameter.empty
+"""No annotation. The items of a bare `dict` or `list` have none either."""
+_ITEMS = object()
+_WRAPPERS = (Annotated, Final, Required, NotRequired)
+
+
+class Annotation:
+    """A resolved annotation. With `is_any_untyped`, a written `Any` counts like a missing annotation."""
+
+    def __init__(self, annotation: Any, *, is_any_untyped: bool = False) -> None:
+        self._root = annotation
+        self._untyped = (MISSING, Any, object) if is_any_untyped else (MISSING,)
+        self._parts: dict[Hashable, tuple[Any, dict[object, Any]]] = {}
+
+    @cached_property
+    def has_untyped_part(self) -> bool:
+        """True if the annotation leaves a type open, at any depth."""
+        return any(map(self._is_untyped, self._all_types))
+
+    @cached_property
+    def has_validators(self) -> bool:
+        """True if decoding runs code of a class, which may change the value."""
+        hooks = ("model_validate_json", "__post_init__", "__attrs_attrs__")
+        return any(hasattr(each, hook) for each in self._all_types for hook in hooks)
+
+    def is_untyped_at(self, path: Path) -> bool:
+        """Returns whether the part at this path arrives as plain JSON, although no annotation asks for that."""
+        types = _members(self._root)
+        for key in path:
+            if any(map(self._is_untyped, types)):
+                break
+            found = (parts.get(key, parts.get(_ITEMS)) for parts in map(self._parts_of, types))
+            types = [member for annotation in found for member in _members(annotation)]
+        return any(map(self._is_untyped, types))
+
+    def _is_untyped(self, member: Any) -> bool:
+        return any(member is each for each in self._untyped)
+
+    @cached_property
+    def _all_types(self) -> list[Any]:
+        types, seen = _members(self._root), set()
+        for member in types:
+            if _identity(member) not in seen:
+                seen.add(_identity(member))
+                types += (each for part in self._parts_of(member).values() for each in _members(part))
+        return types
+
+    def _parts_of(self, member: Any) -> dict[object, Any]:
+        if (key := _identity(member)) not in self._parts:
+            self._parts[key] = member, _read_parts(member)  # with the member, so that its id stays in use
+        return self._parts[key][1]
+
+
+def _identity(annotation: Any) -> Hashable:
+    try:
+        hash(annotation)
+    except TypeError:
+        return id(annotation)
+    return (annotation,)
+
+
+def _members(annotation: Any) -> list[Any]:
+    """Returns the types of a union, or the one type, without aliases and wrappers."""
+    origin = get_origin(annotation)
+    if origin in (Union, UnionType):
+        return [member for argument in get_args(annotation) for member in _members(argument)]
+    if origin in _WRAPPERS:
+        return _members(get_args(annotation)[0])
+    if isinstance(annotation, TypeVar):
+        return _members(annotation.__bound__ or Any)
+    if hasattr(annotation, "__supertype__"):  # NewType
+        return _members(annotation.__supertype__)
+    if hasattr(annotation, "__value__"):  # the statement `type`
+        return _members(_fill_variables(annotation.__value__, annotation))
+    if isinstance(annotation, type) and is_root_model(annotation):
+        return [annotation, *_members(_read_fields(annotation)["root"])]
+    return [annotation]
+
+
+def _read_parts(annotation: Any) -> dict[object, Any]:
+    """Returns the annotations of the fields, items and keys of a type."""
+    cls, arguments = get_origin(annotation) or annotation, get_args(annotation)
+    if not isinstance(cls, type) or issubclass(cls, str | bytes | bytearray | memoryview | msgspec.Raw):
+        return {}
+    with suppress(NameError, TypeError):  # Pydantic resolves names that this module cannot
+        if fields := _read_fields(cls):
+            return {name: _fill_variables(field, annotation) for name, field in fields.items()}
+    if issubclass(cls, Mapping):
+        return {None: arguments[0], _ITEMS: arguments[-1]} if arguments else {None: MISSING, _ITEMS: MISSING}
+    if cls is tuple and arguments and arguments[-1] is not ...:
+        return dict(enumerate(arguments))
+    return {_ITEMS: arguments[0] if arguments else MISSING} if issubclass(cls, Collection) else {}
+
+
+def _read_fields(cls: Any) -> dict[object, Any]:
+    if is_model(cls):
+        extra: dict[object, Any] = {_ITEMS: Any} if cls.model_config.get("extra") == "allow" else {}
+        return {name: field.annotation for name, field in cls.model_fields.items()} | extra
+    if issubclass(cls, msgspec.Struct):
+        return {field.encode_name: field.type for field in msgspec.structs.fields(cls)}
+    if issubclass(cls, tuple) and hasattr(cls, "_fields"):
+        hints = get_type_hints(cls)
+        return {index: hints.get(name, MISSING) for index, name in enumerate(cls._fields)}
+    if is_dataclass(cls) or hasattr(cls, "__attrs_attrs__") or hasattr(cls, "__required_keys__"):
+        return dict(get_type_hints(cls).items())
+    return {}
+
+
+def _fill_variables(annotation: Any, generic: Any) -> Any:
+    """Replaces the type variables in a part of `generic`, as T with int for `Page[int]`."""
+    known = dict(zip(getattr(get_origin(generic), "__parameters__", ()), get_args(generic), strict=False))
+    if isinstance(annotation, TypeVar):
+        return known.get(annotation, annotation)
+    variables = getattr(annotation, "__parameters__", ()) if known and get_origin(annotation) else ()
+    return annotation[tuple(known.get(each, each) for each in variables)] if variables else annotation

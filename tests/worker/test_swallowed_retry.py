@@ -1,0 +1,245 @@
+"""A job whose `Retry` has no effect is dead. A task that names `Retry` may handle it."""
+
+import asyncio
+import contextlib
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
+
+import pytest
+
+import leaseforge
+from leaseforge import AsyncSteps, Client, Continue, Retry, Steps, Worker, task
+from leaseforge import Retry as TryLater
+from leaseforge.testing import EagerClient, run_task
+
+EXPECTED = (OSError, Retry)
+
+
+def fail(error):
+    raise error
+
+
+class RateLimited(Retry):
+    def __init__(self):
+        super().__init__(after=60)
+
+
+def waits_briefly():
+    raise Retry(after=5)
+
+
+async def call_busy_api():
+    await asyncio.sleep(0)
+    raise Retry(after=5)
+
+
+def suppresses_retry():
+    with contextlib.suppress(Exception):
+        raise Retry(after=5)
+
+
+def suppresses_a_helpers_retry():
+    with contextlib.suppress(Exception):
+        waits_briefly()
+
+
+async def swallows_a_coroutines_retry():
+    with contextlib.suppress(Exception):
+        await call_busy_api()
+
+
+def keeps_a_helpers_retry():
+    try:
+        waits_briefly()
+    except (OSError, Exception) as error:
+        return repr(error)
+
+
+async def ignores_gathered_errors():
+    with contextlib.suppress(Exception):
+        await asyncio.gather(call_busy_api())
+
+
+async def ignores_errors_after_a_wait():
+    [done], _ = await asyncio.wait([asyncio.create_task(call_busy_api())])
+    with contextlib.suppress(Exception):
+        done.result()
+
+
+def ignores_a_futures_error():
+    with ThreadPoolExecutor() as pool, contextlib.suppress(Exception):
+        pool.submit(copy_context().run, waits_briefly).result()
+
+
+def catches_retry_and_continues():
+    suppresses_retry()
+    return Continue()
+
+
+def catches_retry_and_waits():
+    suppresses_retry()
+    Steps().sleep("nap", 1)
+
+
+def forgets_raise():
+    RateLimited()
+
+
+def forgets_raise_under_except():
+    with contextlib.suppress(Exception):
+        Retry(after=5)
+
+
+@pytest.mark.parametrize(
+    ("body", "fix"),
+    [
+        (suppresses_retry, "`except Retry: raise`"),
+        (suppresses_a_helpers_retry, "`except Retry: raise`"),
+        (swallows_a_coroutines_retry, "`except Retry: raise`"),
+        (keeps_a_helpers_retry, "`except Retry: raise`"),
+        (ignores_gathered_errors, "`except Retry: raise`"),
+        (ignores_errors_after_a_wait, "`except Retry: raise`"),
+        (ignores_a_futures_error, "`except Retry: raise`"),
+        (catches_retry_and_continues, "`except Retry: raise`"),
+        (catches_retry_and_waits, "`except Retry: raise`"),
+        (forgets_raise, "`raise Retry(...)`"),
+        (forgets_raise_under_except, "`raise Retry(...)`"),
+    ],
+)
+def test_job_whose_retry_has_no_effect_is_dead_at_once(body, fix):
+    client, job = EagerClient(), task(body).job()
+
+    result, eager = run_task(job), client.job(client.enqueue(job))
+
+    assert (result.reason, eager.reason, eager.attempts) == ("bad_retry", "bad_retry", 1)
+    assert fix in result.error.message
+
+
+def test_only_the_step_that_swallows_a_retry_is_not_stored():
+    async def slow():
+        await asyncio.sleep(0.01)
+
+    @task
+    async def notify():
+        steps = AsyncSteps()
+        await asyncio.gather(steps.run("other", slow), steps.run("call", swallows_a_coroutines_retry))
+
+    result = run_task(notify.job())
+
+    assert (result.reason, [step.name for step in result.steps]) == ("bad_step", ["other"])
+    assert "`except Retry: raise`" in result.error.message
+
+
+def test_job_that_fails_after_it_has_caught_a_retry_is_retried():
+    assert run_task(task(name="fails")(lambda: (suppresses_retry(), fail(OSError()))).job()).state == "retrying"
+
+
+def handles_retry():
+    try:
+        raise Retry
+    except Retry:
+        return "from the cache"
+
+
+def handles_an_alias():
+    try:
+        raise TryLater
+    except TryLater:
+        return "from the cache"
+
+
+def handles_a_tuple():
+    with contextlib.suppress(*EXPECTED):
+        raise RateLimited
+
+
+def inspects_the_error():
+    try:
+        raise Retry
+    except Exception as error:
+        return isinstance(error, leaseforge.Retry)
+
+
+def handles_a_helpers_retry():
+    with contextlib.suppress(Retry):
+        waits_briefly()
+
+
+async def inspects_gathered_results():
+    results = await asyncio.gather(call_busy_api(), call_busy_api(), return_exceptions=True)
+    return [isinstance(result, Retry) for result in results]
+
+
+async def handles_a_group():
+    try:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(call_busy_api())
+    except* Retry:
+        pass
+
+
+def inspects_a_future():
+    with ThreadPoolExecutor() as pool:
+        return isinstance(pool.submit(copy_context().run, waits_briefly).exception(), Retry)
+
+
+def prepares_a_retry():
+    later = Retry(after=5)
+    if not time.time():
+        raise later
+
+
+def tolerates_a_failed_step():
+    with contextlib.suppress(Exception):
+        Steps().run("call", lambda: fail(Retry(max_attempts=1)))
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        handles_retry,
+        handles_an_alias,
+        handles_a_tuple,
+        inspects_the_error,
+        handles_a_helpers_retry,
+        inspects_gathered_results,
+        handles_a_group,
+        inspects_a_future,
+        prepares_a_retry,
+        tolerates_a_failed_step,
+    ],
+)
+def test_deliberate_use_completes(body):
+    result = run_task(task(body).job())
+
+    assert (result.state, result.log) == ("completed", ())
+
+
+@task
+def thread():
+    keeps_a_helpers_retry()
+
+
+@task
+async def coroutine():
+    await swallows_a_coroutines_retry()
+
+
+@task(isolate=True)
+def child():
+    keeps_a_helpers_retry()
+
+
+@pytest.mark.slow
+def test_each_kind_of_task_is_dead_on_a_worker_with_the_traceback_of_its_retry(redis_url):
+    tasks = [thread, coroutine, child]
+    with Client(redis_url) as client:
+        refs = client.enqueue_many(each.job() for each in tasks)
+
+        Worker(tasks, redis_url=redis_url).run_until_idle(timeout=60)
+
+        jobs = [client.job(ref) for ref in refs]
+    assert [(job.reason, "raise Retry(after=5)" in job.history[0].traceback) for job in jobs] == [
+        ("bad_retry", True)
+    ] * 3

@@ -58,7 +58,7 @@ def test_package_that_imports_celery_runs_on_the_adapter(project, redis_url, pro
     mailer = project / "mailer.py"
     without_beat, _ = mailer.read_text().split("# mailer.py, continued")
     mailer.write_text(f"import celery_alias\n{without_beat}\nimport hooks")
-    env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off", "CELERY_BROKER_URL": "memory://"}
+    env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off", "CELERY_BROKER_URL": "filesystem://"}
     processes([sys.executable, "-m", "leaseforge_cli", "worker", "mailer"], cwd=project, env=env)
 
     call = "import mailer, hooks; print(hooks.fire.delay().get(timeout=60))"

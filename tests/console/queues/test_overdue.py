@@ -203,6 +203,21 @@ async def test_ordinary_wait_without_a_worker_raises_no_alarm(store, queue, arra
     assert await find_alarms(store) == []
 
 
+@pytest.mark.parametrize(("held", "paused"), [(0, 0), (6, 70), (200, 0)])
+async def test_paused_key_hides_no_missing_worker(viewer, store, queue, held, paused):
+    for count, delay_ms in ((held, 0), (paused, 61 * MINUTE_MS)):
+        for _ in range(count):
+            queue.add(key="acme", delay_ms=delay_ms)
+    queue.add_many(3, key="globex", delay_ms=62 * MINUTE_MS)
+    queue.run(pause_queue(queue.name, key="acme"))
+    pass_time(queue, 7200)
+
+    [incident] = [each for each in await find_alarms(store) if each.key == "no_worker:default"]
+
+    assert (incident.count, incident.unit) == (3, "jobs overdue")
+    assert "No worker runs default." in await viewer.text("/console/delayed")
+
+
 async def test_outage_of_redis_raises_no_alarm_if_workers_reconnect(store, queue):
     retry(queue)
     pass_time(queue, 90)

@@ -10,6 +10,7 @@ from leaseforge.core.queries.error_groups import read_largest_groups
 from leaseforge.core.queries.jobs import Page
 from leaseforge.features.bulk.actions import list_operations
 from leaseforge.features.bulk.model import REPLAY_ACTIONS, BulkState
+from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import ErrorGroup, JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
@@ -19,7 +20,9 @@ from leaseforge_console.bulk.routes import read_results
 from leaseforge_console.bulk.views import OperationView
 from leaseforge_console.context import Ctx
 from leaseforge_console.dead import views
+from leaseforge_console.dead.search import ErrorSearch, parse_search
 from leaseforge_console.forms import MAX_TEXT
+from leaseforge_console.jobs.routes import describe_search_error
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
@@ -30,6 +33,7 @@ from leaseforge_control.live.snapshot import Snapshot
 
 MAX_GROUPS = 1_000
 MAX_TRIALS = 3
+_INFO = PageInfo("Dead letters", "failed")
 _Data = tuple[Page[ErrorGroup], list[OperationView]]
 
 
@@ -44,13 +48,18 @@ async def _load(store: Store, _snapshot: Snapshot, queue: str | None) -> _Data:
 @get(["/failed", "/dlq"], before_request=refuse_unknown(), **permission(Permission.DLQ_READ))
 async def list_errors(ctx: Ctx, q: FromQuery[str] = "", offset: FromQuery[int] = 0) -> Response[Any]:
     """Lists the error groups, and the test retries that wait for a decision."""
-    search = q.strip()[:MAX_TEXT]
+    text = q.strip()[:MAX_TEXT]
+    try:
+        search = parse_search(text)
+    except BadInput as error:
+        page = replace(views.build(Page((), 0, 0, 0), [], ErrorSearch(text), 0), error=describe_search_error(error)[1])
+        return await ctx.render("dead/index.html", page, _INFO, status=400)
 
     def build(snapshot: Snapshot, data: _Data) -> views.FailedPage:
         return replace(views.build(*data, search, offset), has_dead_jobs=snapshot.total(JobState.DEAD) > 0)
 
-    topic = Topic(_load, (views.searched_queue(search),))
-    return await ctx.render_live("dead/index.html", LivePage(topic, PageInfo("Dead letters", "failed"), build))
+    topic = Topic(_load, (search.queue,))
+    return await ctx.render_live("dead/index.html", LivePage(topic, _INFO, build))
 
 
 @post("/failed/known", **performs(catalog.DLQ_MARK_KNOWN))

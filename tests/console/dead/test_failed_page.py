@@ -1,5 +1,6 @@
 import html
 import re
+from types import SimpleNamespace
 
 import pytest
 from httpx import Response
@@ -8,9 +9,12 @@ from leaseforge.core.queries.jobs import Page
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.store.async_store import Store
 from leaseforge_console.dead import views
+from leaseforge_console.dead.search import parse_search
 from tests.api.support import claim_job, kill_job, settle
 from tests.console import sample
 from tests.console.browsing import Visitor, hidden_fields, live_regions
+from tests.console.jobs.test_arguments import follow
+from tests.console.jobs.test_list import listed
 
 FAILED = "/console/failed"
 
@@ -74,18 +78,39 @@ async def test_viewer_sees_escaped_errors_and_no_actions(viewer: Visitor, store:
 
 @pytest.mark.parametrize(
     ("search", "keys"),
-    [("", "ab"), ("type:ship", "b"), ("type:shi", ""), ("release:4f2a", "b"), ("keyerror: queue:mail", "b")],
+    [
+        ("", "ab"),
+        ("type:ship", "b"),
+        ("type:shi", ""),
+        ("release:4f2a", "b"),
+        ("keyerror: queue:mail", "b"),
+        ('"was not found"', "b"),
+        ("not found", "b"),
+        ("error:found", "b"),
+        ("error:ship", ""),
+        ("-type:ship", "a"),
+        ("-found", "a"),
+        ("queue:mail queue:billing", "ab"),
+        ("Queue:mail state:dead", "b"),
+        ("code -9", "b"),
+        ('{"id":7}', "b"),
+        ("'order'", "b"),
+        ("-tag:vip", ""),
+    ],
 )
 def test_search_filters_groups(search: str, keys: str) -> None:
-    second = sample.error_group(key="b", queue="mail", type="ship", kind="KeyError", releases=("4f2a",))
+    message = """'order' was not found in {"id":7}, code -9"""
+    second = sample.error_group(
+        key="b", queue="mail", type="ship", kind="KeyError", message=message, releases=("4f2a",)
+    )
 
-    page = views.build(Page((sample.error_group(key="a", releases=()), second), 2, 0, 2), [], search, 0)
+    page = views.build(Page((sample.error_group(key="a", releases=()), second), 2, 0, 2), [], parse_search(search), 0)
 
     assert "".join(row.group.key for row in page.rows) == keys
 
 
 def test_pages_keep_the_search_and_mixed_groups_are_labelled() -> None:
-    page = views.build(Page((sample.error_group(key="other"),) * 60, 70, 0, 60), [], "billing", 25)
+    page = views.build(Page((sample.error_group(key="other"),) * 60, 70, 0, 60), [], parse_search("billing"), 25)
 
     assert (page.pager.previous, page.pager.next) == ("/failed?q=billing", "/failed?q=billing&offset=50")
     assert page.omitted == 10
@@ -97,21 +122,27 @@ def test_pages_keep_the_search_and_mixed_groups_are_labelled() -> None:
     [
         ("", "state:dead"),
         ("queue:mail type:ship", "state:dead queue:mail type:ship"),
-        ("release:4f2a keyerror", "state:dead group:b"),
-        ("nothing", "state:dead error:nothing"),
+        ("release:4f2a keyerror", "state:dead queue:mail group:b"),
+        ("nothing", "state:dead +error:nothing"),
+        ("tag:vip -timeout -queue:shop", "state:dead -queue:shop tag:vip -error:timeout"),
     ],
 )
 def test_switch_to_jobs_keeps_the_search(search, query):
     second = sample.error_group(key="b", queue="mail", type="ship", kind="KeyError", releases=("4f2a",))
 
-    assert views.build(Page((sample.error_group(key="a"), second), 2, 0, 2), [], search, 0).jobs_query == query
+    page = views.build(Page((sample.error_group(key="a"), second), 2, 0, 2), [], parse_search(search), 0)
+
+    assert str(page.jobs_query) == query
 
 
 async def test_dead_letters_have_their_usual_address(viewer):
     assert "Dead letters Jobs without attempts left" in await viewer.text("/console/dlq")
 
 
-@pytest.mark.parametrize(("search", "title"), [("", "Retry 2 dead jobs?"), ("queue:mail", "Retry 1 dead job?")])
+@pytest.mark.parametrize(
+    ("search", "title"),
+    [("", "Retry 2 dead jobs?"), ("queue:mail", "Retry 1 dead job?"), ("billing", "Retry 1 dead job?")],
+)
 async def test_retry_needs_no_selection_and_follows_the_search(operator, store, search, title):
     for queue in ("mail", "billing"):
         await kill_job(store, queue)
@@ -120,3 +151,38 @@ async def test_retry_needs_no_selection_and_follows_the_search(operator, store, 
     answer = await operator.post("/console/operations", form)
 
     assert title in await operator.text(answer.headers["location"])
+
+
+@pytest.mark.parametrize(
+    ("search", "listed", "total", "key", "selection"),
+    [
+        ("billing", 100, 100, "a", "group"),
+        ("billing", 101, 101, "a", None),
+        ("nothing", 5, 5, "a", None),
+        ("-type:ship", 101, 101, "a", "all"),
+        ("-type:ship", 5, 6, "a", "group"),
+        ("-type:ship", 5, 5, "other", "group"),
+        ("queue:billing", 101, 102, "other", "all"),
+    ],
+)
+def test_actions_use_a_query_only_if_it_selects_the_listed_groups(search, listed, total, key, selection):
+    groups = [sample.error_group(key=f"{key}{number or ''}") for number in range(listed)]
+    page = views.build(Page(tuple(groups), total, 0, listed), [], parse_search(search), 0)
+
+    fields = page.select_matches(SimpleNamespace(has_queue=lambda _: True))
+
+    assert (fields and list(fields)[-1]) == selection
+    assert page.is_too_wide == (selection is None and search != "nothing")
+    assert page.select_matches(SimpleNamespace(has_queue=lambda _: False)) is None
+
+
+async def test_search_explains_an_invalid_filter_and_offers_older_messages(operator, store):
+    older, _ = [await fail(store, "OSError", f"order {number} failed") for number in (4711, 4712)]
+
+    invalid = await operator.get(f"{FAILED}?q=queue:")
+    page = (await operator.get(f"{FAILED}?q=4711")).text
+
+    assert (invalid.status_code, 'value="queue:"' in invalid.text) == (400, True)
+    assert "Check your search" in invalid.text
+    assert "matches…" not in page
+    assert listed(await follow(operator, page, "Search each dead job")) == [older]

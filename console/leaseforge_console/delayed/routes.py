@@ -31,8 +31,9 @@ from leaseforge_console.delayed.views import (
 )
 from leaseforge_console.jobs.argument_search import offer_search
 from leaseforge_console.jobs.query_times import field_text, resolve_typed_query
-from leaseforge_console.jobs.routes import describe_search_error, is_search, load_jobs
+from leaseforge_console.jobs.routes import count_held, describe_search_error, is_search, load_jobs
 from leaseforge_console.jobs.short_ids import expand_short_id
+from leaseforge_console.jobs.suggestions import offer_names
 from leaseforge_console.jobs.views import JobList
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.list_parameters import refuse_unknown
@@ -52,7 +53,7 @@ _Data = tuple[JobList, DueTimes | None]
 
 async def _load_shared(store: Store, snapshot: Snapshot, cache: TimedCache, query: JobQuery, *args: Any) -> _Data:
     load = partial(_load, Reader(store, SHARED), snapshot, cache, query, *args)
-    if _count_held(snapshot, query) < _MANY_HELD:
+    if count_held(snapshot, query) < _MANY_HELD:
         return await load()
     return await cache.get(("delayed jobs", query, *args), load, ttl_s=_CACHE_S)
 
@@ -61,7 +62,7 @@ async def _load(
     reader: Reader, snapshot: Snapshot, cache: TimedCache, query: JobQuery, tab: str, cursor: str, seconds: int
 ) -> _Data:
     store = reader.store
-    held = _count_held(snapshot, query)
+    held = count_held(snapshot, query)
     total = None if query.without("queue").terms or not held else count_tab(_queues_of(snapshot, query), tab)
     jobs = await load_jobs(reader, snapshot, tab_query(query, tab, has_held=held > 0), cursor, known_total=total)
     if tab:
@@ -76,10 +77,6 @@ async def _load(
 
 def _queues_of(snapshot: Snapshot, query: JobQuery) -> list[QueueInfo]:
     return [queue for queue in snapshot.queues if query.allows("queue", queue.name)]
-
-
-def _count_held(snapshot: Snapshot, query: JobQuery) -> int:
-    return sum(queue.held for queue in snapshot.queues if queue.held and query.allows("queue", queue.name))
 
 
 async def _read_due_times(store: Store, now: datetime, queues: list[str], seconds: int, total: int) -> DueTimes:
@@ -111,7 +108,7 @@ async def list_delayed(
     def build(snapshot: Snapshot, data: _Data) -> DelayedPage:
         overdue = [queue.name for queue in snapshot.unserved if queue.overdue and queue.delayed]
         unserved = [name for name in overdue if query.allows("queue", name)]
-        return DelayedPage(search, seconds, tab, *data, _count_held(snapshot, query), query, unserved)
+        return DelayedPage(search, seconds, tab, *data, query, unserved)
 
     try:
         if add:
@@ -124,6 +121,8 @@ async def list_delayed(
             if not jobs.found.items and (by_id := await expand_short_id(ctx.reader, jobs.query)):
                 jobs = await load_jobs(ctx.reader, snapshot, by_id, "")
             page = replace(build(snapshot, (jobs, due)), argument_path=offer_search(ctx.identity, jobs.query))
+            if not (jobs.found.items or jobs.total or cursor):
+                page = replace(page, offers=await offer_names(ctx, query))
             return await ctx.render("delayed/index.html", page, INFO, snapshot)
         topic = Topic(_load_shared, (ctx.console.cache, query, tab, cursor, seconds))
         return await ctx.render_live("delayed/index.html", LivePage(topic, INFO, build))

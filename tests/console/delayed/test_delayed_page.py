@@ -76,7 +76,7 @@ async def test_tabs_divide_the_jobs_and_only_their_own_tab_lists_held_ones(viewe
         [[scheduled, retrying.id], [scheduled], [retrying.id], [held.id]],
     )
     assert await tabs("?q=type:remind&tab=nonsense") == (
-        "All delayed 1 Scheduled Retrying 0 Held",
+        "All delayed 1 Scheduled 1 Retrying 0 Held 1",
         [[scheduled], [scheduled], [], [held.id]],
     )
     assert await tabs("?q=state:retrying") == (
@@ -128,3 +128,12 @@ async def test_bad_search_is_explained(viewer, query, status):
     answer = await viewer.get(f"{DELAYED}?{query}")
 
     assert (answer.status_code, "Check your search" in answer.text) == (status, True)
+
+
+async def test_word_without_a_match_offers_its_type_on_the_same_tab(viewer, store):
+    [job_id] = await add(store, HOUR_MS)
+
+    page = (await viewer.get(f"{DELAYED}?q=remin&tab=scheduled")).text
+
+    [link] = re.findall(r'href="([^"]+tab=scheduled)">type: remind<', page)
+    assert await listed(viewer, html.unescape(link)) == [job_id]

@@ -34,7 +34,7 @@ async def test_held_jobs_are_explained_under_waiting_and_are_not_in_the_legend_o
     await store.run(enqueue_jobs([new_job("echo", queue="mail", delay_ms=600_000)]))
     await operator.submit("/console/queues/mail/pause?key=acme", key="acme")
 
-    page = (await operator.get("/console/jobs?q=queue:mail+state:waiting")).text
+    page = (await operator.get("/console/jobs?q=queue:mail+state:ready")).text
     delayed = (await operator.get("/console/delayed")).text
 
     assert "Waiting 3" in words(page)
@@ -42,6 +42,25 @@ async def test_held_jobs_are_explained_under_waiting_and_are_not_in_the_legend_o
     assert sorted(listed(await follow(operator, page, "Show 3 held for their key"))) == sorted(job.id for job in held)
     assert "Delayed 1 " in words(delayed)
     assert "Scheduled 1 " in live_regions(delayed)["due"]
+
+
+@pytest.mark.parametrize("filters", ["", "type:keyed", "tag:vip", "key:acme queue:mail"])
+async def test_waiting_includes_held_jobs_beside_every_filter(operator, store, filters):
+    def jobs(count, **options):
+        return [new_job("keyed", queue="mail", key="acme", tags=["vip"], **options) for _ in range(count)]
+
+    held = await store.run(enqueue_jobs(jobs(6)))
+    await store.run(enqueue_jobs([*jobs(5, delay_ms=600_000), *jobs(5, delay_ms=86_400_000)]))
+    await operator.submit("/console/queues/mail/pause?key=acme", key="acme")
+
+    waiting = (await operator.get(f"/console/jobs?q=state:waiting {filters}")).text
+    scheduled = await operator.text(f"/console/jobs?q=state:scheduled {filters}")
+
+    assert sorted(listed(waiting)) == sorted(job.id for job in held)
+    assert "Waiting 6 Running 0 Scheduled 10" in words(waiting)
+    assert "Waiting 6 Running 0 Scheduled 10" in scheduled
+    assert "16 jobs, including 6 held for their key" in scheduled
+    assert "All delayed 10 Scheduled 10 Retrying 0 Held 6" in await operator.text(f"/console/delayed?q={filters}")
 
 
 async def test_the_sidebar_counts_waits_on_every_page(viewer, app, redis_url):

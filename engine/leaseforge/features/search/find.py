@@ -126,8 +126,8 @@ def _known_total(query: JobQuery, selection: Selection) -> int | None:
     if selection.is_exact:
         return selection.size
     counts = [job_set.of_types for job_set in selection.sets]
-    conditions = query.job_conditions
-    return sum(filter(None, counts)) if query.types and len(conditions) == 1 and None not in counts else None
+    is_by_type = query.types and len(selection.conditions) == 1
+    return sum(filter(None, counts)) if is_by_type and None not in counts else None
 
 
 def _scan(

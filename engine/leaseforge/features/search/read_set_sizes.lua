@@ -2,7 +2,7 @@
 --
 -- keys guard, meta, type_counts
 -- ARGV[1] types msgpack job types; if any are given, a state that has none of them counts as empty
--- ARGV[2...] set text a state, index:<name>, or job:<id> for one job | low text lowest score | high text highest score
+-- ARGV[2...] set text a state, held_keys, index:<name>, or job:<id> for one job | low text lowest score | high text highest score
 -- returns now, the size of each set, then with `types` the jobs of these types in each set; or empty if there is no such queue
 -- flags no-writes
 -- uses queue
@@ -27,7 +27,7 @@ local function read_set_sizes(K, A)
   local reply, types, sets = { NOW }, cmsgpack.unpack(A[1]), (#A - 1) / 3
   for i = 2, #A, 3 do
     local kind, size = string.match(A[i], '^(%a+):'), 0
-    local of_types = kind and -1 or count_of_types(K, A[i], types)
+    local of_types = (kind or A[i] == 'held_keys') and -1 or count_of_types(K, A[i], types)
     if kind == 'job' then
       size = redis.call('EXISTS', PREFIX .. A[i])
     elseif of_types ~= 0 then

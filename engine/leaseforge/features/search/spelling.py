@@ -7,7 +7,7 @@ from math import inf
 from leaseforge.core.queries.queues import list_queue_names, read_each
 from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.search.sets import sizes_call
-from leaseforge.model.query import RESERVED_NAMES, WORD, JobQuery, Term, filter_term, split_assignment, word_tags
+from leaseforge.model.query import HELD, RESERVED_NAMES, WORD, JobQuery, Term, filter_term, split_assignment, word_tags
 from leaseforge.model.typed_text import unicode_forms, unquote
 from leaseforge.model.validation import is_job_id
 from leaseforge.store.call import Plan
@@ -32,7 +32,14 @@ def resolve_query(query: JobQuery) -> Plan[JobQuery]:
     # One name has one meaning in a query, so that `Type:a Type:b` is still "a or b".
     known_names = {*declared, *(term.name for term in found.values() if term)}
     corrected = {term: match or _correct(term, declared, known_names) for term, match in found.items()}
-    return JobQuery(tuple(corrected.get(term, term) for term in query.terms))
+    terms = [corrected.get(term, term) for term in query.terms]
+    # `State:waiting` has become `state:ready`.
+    waiting = [new for old, new in zip(query.terms, terms, strict=True) if _is_waiting(old, new)]
+    return JobQuery((*terms, *(replace(term, value=HELD) for term in waiting)))
+
+
+def _is_waiting(typed: Term, corrected: Term) -> bool:
+    return corrected.name == "state" and typed.value.lower() == "waiting" and typed.sign != "+"
 
 
 def _is_unclear(term: Term) -> bool:

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 ALL_SCRIPTS = [(library, name) for library in (SCRIPTS, AUTH) for name in library.names()]
 CALLS = sample_calls()
-OF_NO_QUEUE = {"add_statistics", "bulk_create", "bulk_change_state", "bulk_save_progress", "bulk_list"}
+OF_NO_QUEUE = {"add_statistics", "bulk_create", "bulk_change_state", "bulk_save_progress", "bulk_list", "bulk_keep"}
 WITHOUT_ENTRY = {"trim"}
 """Scripts that change jobs without an entry in the journal: Postgres keeps ended jobs for longer than Redis."""
 READING_COMMANDS = {command.upper() for command in reader_permissions().commands}
@@ -159,7 +159,7 @@ def test_the_jobs_that_a_script_names_are_written_to_the_journal(subtests: pytes
 
 
 def test_only_change_state_and_the_batched_transitions_write_the_state_of_a_job() -> None:
-    writes = re.compile(r"'HSET', (?!K\.operation)[^\n]*'state'|\bfields\.state\b[^=\n~]* = ")
+    writes = re.compile(r"'HSET', (?!K\.operation|prefix \.\. draft)[^\n]*'state'|\bfields\.state\b[^=\n~]* = ")
 
     writers = {name for name in SCRIPTS.names() + SCRIPTS.parts() if writes.search(body(SCRIPTS.source(name)))}
 

@@ -107,7 +107,7 @@ def read_left_out_errors(form: FormData, operation: BulkOperation) -> list[str]:
 
 def without_errors(operation: BulkOperation, groups: Sequence[str]) -> BulkRequest | None:
     """Returns the request of an operation without these error groups, or None if no job is left."""
-    if sum(error.count for error in operation.errors if error.group in groups) == operation.counts.total:
+    if groups and sum(error.count for error in operation.errors if error.group in groups) == operation.counts.total:
         return None
     request = operation.order
     if request.query.values("group"):

@@ -16,6 +16,7 @@ from leaseforge.core.queries.error_groups import get_error_group
 from leaseforge.core.queries.jobs import Page
 from leaseforge.core.queries.restorable import DeletionPeriod, find_restorable
 from leaseforge.features.bulk.actions import check_request, get_operation, list_operations
+from leaseforge.features.bulk.calls import keep_call
 from leaseforge.features.bulk.effects import describe_effects
 from leaseforge.features.bulk.model import (
     REPLAY_ACTIONS,
@@ -203,11 +204,12 @@ async def _count_jobs(
 ) -> Response[Any]:
     operation_id = await _choose_id(ctx.store, await limit_request(ctx.store, ctx.identity, request))
     try:
-        await actions.create_operation(ctx.action, operation_id, request, wakeup=wakeup)
+        await actions.create_operation(ctx.action, operation_id, request, wakeup=wakeup, is_draft=True)
     except TooManyOwnOperations as error:
         return refuse_operation(ctx, error)
     operation = await wait_for_operation(ctx.store, operation_id, BulkState.COLLECTING)
     if operation.state is not BulkState.READY:
+        await ctx.store.run(keep_call(operation_id))  # the user may leave its page and look for it later
         return ctx.redirect(_page_of(operation_id) + choices)
     return _open_dialog(ctx, f"{_page_of(operation_id)}/run{choices}")
 
@@ -236,7 +238,7 @@ async def wait_for_operation(store: Store, operation_id: str, state: BulkState) 
 async def _choose_id(store: Store, request: BulkRequest) -> str:
     """Returns the same id for a form that is submitted twice, and otherwise a new one."""
     now = time.time()
-    recent = await store.run(list_operations(limit=limits.MAX_PAGE))
+    recent = await store.run(list_operations(limit=limits.MAX_PAGE, with_drafts=True))
     last = next((each for each in recent.items if _form_key(each.order) == _form_key(request)), None)
     if last and not last.run and not last.state.is_over and now - last.as_of_ms / 1000 < DOUBLE_SUBMIT_S:
         return last.id
@@ -275,15 +277,19 @@ async def run_operation(
         return await _render_run(ctx, view, form, {"form": question})
     left_out = forms.read_left_out_errors(form, view.operation)
     leaves_out_children = view.can_leave_out_children and form.text("without_children")
-    if left_out or leaves_out_children:
+    is_discarded = view.operation.is_draft and view.operation.state is BulkState.ABORTED
+    if left_out or leaves_out_children or is_discarded:
         request = forms.without_errors(view.operation, left_out)
         if request is None:
             return await _render_run(ctx, view, form, {"form": "Select at least one error."})
         if leaves_out_children:
             request = forms.without_children(request)
-        await actions.discard_operation(ctx.action, operation_id)
+        if not is_discarded:
+            await actions.discard_operation(ctx.action, operation_id)
         request = replace(request, created_by=ctx.user, reason=ctx.action.reason)
-        return await _count_jobs(ctx, request, bulk_wakeup, _encode_choices(form))
+        return await _count_jobs(
+            ctx, request, bulk_wakeup, _encode_choices(form) + ("&expired=1" if is_discarded else "")
+        )
     pace, errors = forms.read_run(form, view.operation)
     if set(view.running_others) - set(form.text("others", limit=10_000).split(",")):
         errors["form"] = "Another operation has started on these jobs. Confirm again to continue."
@@ -305,6 +311,11 @@ async def _render_run(
     if is_one_error and (group := await ctx.store.run(get_error_group(operation.queues[0], keys[0]))):
         risk = views.describe_risk(group, (worker.release for worker in snapshot.workers_of(group.queue)))
     examples = await ctx.reader.run(list_examples(operation))
+    warnings = await _find_warnings(ctx.store, operation, snapshot)
+    if form and form.has("expired"):
+        warnings.insert(
+            0, ("The earlier count has expired.", "Nothing was changed. Check this count and confirm again.")
+        )
     page = views.RunDialog(
         view,
         risk,
@@ -313,7 +324,7 @@ async def _render_run(
         forms.count_to_type(operation),
         form,
         errors,
-        await _find_warnings(ctx.store, operation, snapshot),
+        warnings,
     )
     return await ctx.render_dialog(
         "bulk/confirm_run.html", page, PageInfo(view.title, "operations"), snapshot, status=422 if errors else 200

@@ -24,7 +24,7 @@ MAX_AUDITED_QUERY = 500
 
 
 async def create_operation(
-    context: ActionContext, operation_id: str, request: BulkRequest, *, wakeup: WakeupEvent
+    context: ActionContext, operation_id: str, request: BulkRequest, *, wakeup: WakeupEvent, is_draft: bool = False
 ) -> BulkOperation:
     """Creates an operation and starts to collect its jobs. It changes no job before it is run.
 
@@ -40,7 +40,7 @@ async def create_operation(
     context.note(action=request.action, **audit_fields(request.query), **about)
     if change := str(request.change):
         context.note(change=change)
-    operation = await context.store.run(engine.create_operation(operation_id, request))
+    operation = await context.store.run(engine.create_operation(operation_id, request, is_draft=is_draft))
     wakeup.set()
     context.note(operation=operation.id)
     context.finish(log_events.BULK_CREATED, operation=operation.id, action=request.action)

@@ -17,7 +17,6 @@ from leaseforge.store.call import Pause
 from tests.api.support import claim_job, claim_next, settle, worker_report
 from tests.console.browsing import words
 from tests.console.bulk.test_operations_pages import _allow_a_slow_machine, prepare, run, text_with, wait_for  # noqa: F401
-from tests.support import eventually
 from tests.support.bulk_rounds import TOMORROW
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import start, start_children, suspend
@@ -57,7 +56,6 @@ async def test_dialog_without_jobs_says_that_they_are_running(operator, store):
     dialog = await operator.text(f"{await prepare(operator, action='delete', q='queue:default')}/run")
 
     assert ("1 running job is not included." in dialog, "No job matches" in dialog) == (True, False)
-    await eventually(lambda: text_with(operator, "/console/queues", "Jobs 1 operation "))
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from leaseforge.model.validation import new_job
 from leaseforge_console.bulk import routes
 from tests.api.support import claim_job, claim_next, kill_job, settle
 from tests.console.browsing import hidden_fields, words
-from tests.console.bulk.test_operations_pages import prepare
+from tests.console.bulk.test_operations_pages import open_operations
 from tests.support.bulk_rounds import TOMORROW
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import finish_part
@@ -130,8 +130,7 @@ async def test_a_time_in_the_past_is_refused(operator, store):
 async def test_a_move_with_too_many_open_operations_says_so(operator, store):
     await store.run(enqueue_job(new_job("other", queue="slow")))
     job_id = await add_job(store, "scheduled")
-    for number in range(5):
-        await prepare(operator, q=f"type:t{number}")
+    await open_operations(store, 5)
 
     _, answer = await tick_and_confirm(operator, "/console/jobs", "move", job_id, to_queue="slow")
 

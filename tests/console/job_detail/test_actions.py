@@ -249,7 +249,7 @@ async def test_undo_of_a_purge_selects_only_its_jobs(operator: Visitor, store: S
 
     await operator.submit("/console/queues", "/console/operations")
 
-    [operation] = (await store.run(list_operations())).items
+    [operation] = (await store.run(list_operations(with_drafts=True))).items
     assert len((await store.run(find_jobs(operation.order.query))).items) == 1
 
     async def read_dialog() -> str:

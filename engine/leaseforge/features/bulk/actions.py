@@ -57,9 +57,10 @@ class OpenOperations:
     stopped: int = 0
 
 
-def create_operation(operation_id: str, order: BulkRequest) -> Plan[BulkOperation]:
+def create_operation(operation_id: str, order: BulkRequest, *, is_draft: bool = False) -> Plan[BulkOperation]:
     """Creates an operation for the jobs that match now. It collects them until its state is `ready`.
 
+    Until a draft runs, it is not listed, and a new operation discards it if there are too many.
     A repeated call with the same id returns the same operation. Raises BadInput, QueueNotFound, TooManyOperations,
     TooManyOwnOperations, or IdempotencyConflict if the id was used with a different action or query.
     """
@@ -70,7 +71,8 @@ def create_operation(operation_id: str, order: BulkRequest) -> Plan[BulkOperatio
         yield from get_queue(queue)
     if order.change.to_queue is not None:
         yield from get_queue(order.change.to_queue)
-    answer, own = yield from replicated(create_call(operation_id, request_fields(order), user=order.created_by))
+    fields = request_fields(order) | ({"draft": "1"} if is_draft else {})
+    answer, own = yield from replicated(create_call(operation_id, fields, user=order.created_by))
     if answer is ResultCode.REFUSED:
         refusal = TooManyOwnOperations if len(own) >= limits.MAX_OPERATIONS_OF_ONE else TooManyOperations
         raise refusal(own)
@@ -92,20 +94,24 @@ def get_operation(operation_id: str) -> Plan[BulkOperation]:
     raise BulkNotFound(operation_id)
 
 
-def list_operations(states: Sequence[str] = (), *, offset: int = 0, limit: int = 50) -> Plan[Page[BulkOperation]]:
+def list_operations(
+    states: Sequence[str] = (), *, offset: int = 0, limit: int = 50, with_drafts: bool = False
+) -> Plan[Page[BulkOperation]]:
     """Returns the operations of the last 7 days, newest first, or only those in `states`.
 
     `states` can contain BulkState values, and DROPPED for operations that were aborted before they ran. ABORTED then
     means operations that were aborted after they started.
     """
     check_page(offset, limit)
-    total, rows = yield from list_operations_call(ALL, offset=offset, limit=limit, states=states)
+    total, rows = yield from list_operations_call(
+        ALL, offset=offset, limit=limit, states=states, with_drafts=with_drafts
+    )
     operations = tuple(operation for row in rows if (operation := operation_from(*row)) is not None)
     return Page(operations, total, offset, limit)
 
 
 def count_open_operations() -> Plan[OpenOperations]:
-    """Counts the unfinished operations."""
+    """Counts the unfinished operations, without drafts."""
     open_states = [state for state in BulkState if not state.is_over]
     calls = [
         list_operations_call(OPEN, offset=0, limit=0, states=states) for states in (open_states, [BulkState.STOPPED])

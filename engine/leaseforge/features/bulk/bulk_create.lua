@@ -1,8 +1,8 @@
 -- bulk_create: creates a bulk operation in the state collecting
 --
 -- Only jobs that exist now can match. Returns duplicate if the id exists. The number of unfinished operations is
--- limited, for each user and in total. Also removes expired operations from the lists, and the oldest finished
--- ones if there are too many.
+-- limited, for each user and in total. At a limit, a draft is discarded to make room: the user's oldest, or else the
+-- oldest. Also removes expired operations from the lists, and the oldest finished ones if there are too many.
 --
 -- keys guard, operation, operations, alive
 -- ARGV[1] id         text the operation
@@ -14,7 +14,7 @@
 -- ARGV[7...] field text | value text
 -- returns answer (ok, duplicate, refused), if refused: ids of the user's unfinished operations, oldest first
 -- flags allow-oom
--- uses queue
+-- uses queue, bulk_drafts
 local ENDED_STATES = { done = true, aborted = true, failed = true }
 
 local function bulk_create(K, A)
@@ -22,20 +22,26 @@ local function bulk_create(K, A)
     return { 'duplicate' }
   end
   local prefix = string.sub(K.operation, 1, -(#A[1] + 1))
-  local alive, own = 0, {}
+  local alive, own, oldest_draft, oldest_own_draft = 0, {}, nil, nil
   for _, id in ipairs(redis.call('ZRANGE', K.alive, 0, -1)) do
-    local values = redis.call('HMGET', prefix .. id, 'state', 'created_by')
+    local values = redis.call('HMGET', prefix .. id, 'state', 'created_by', 'draft')
     if not values[1] then
       redis.call('ZREM', K.alive, id)
     elseif not ENDED_STATES[values[1]] then
       alive = alive + 1
+      local draft = is_draft(values[1], values[3]) and id
+      oldest_draft = oldest_draft or draft
       if values[2] == A[2] then
-        own[#own + 1] = id
+        own[#own + 1], oldest_own_draft = id, oldest_own_draft or draft
       end
     end
   end
   if #own >= tonumber(A[3]) or alive >= tonumber(A[4]) then
-    return { 'refused', unpack(own) }
+    local draft = oldest_own_draft or (#own < tonumber(A[3]) and oldest_draft)
+    if not draft then
+      return { 'refused', unpack(own) }
+    end
+    redis.call('HSET', prefix .. draft, 'state', 'aborted', 'ended_at', NOW_TEXT, 'ended_by', '')
   end
   local excess = redis.call('ZCARD', K.operations) - tonumber(A[5]) + 1
   for _, id in ipairs(redis.call('ZRANGE', K.operations, 0, 49)) do

@@ -112,6 +112,7 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
         as_of_ms=int_or_zero(fields.get("created_at")),
         errors=_decoded(fields.get("errors"), tuple[BulkError, ...], ()),
         trial_size=int_or_zero(fields.get("trial_size")),
+        is_draft=fields.get("draft") == "1" and not int_or_zero(fields.get("run")),
     )
 
 

@@ -12,6 +12,7 @@ from leaseforge.model.jobs import JobState, to_ms
 from leaseforge_console import charts, edits, pauses
 from leaseforge_console.filters import local
 from leaseforge_console.tables import Pager, offset_pager
+from leaseforge_control.diagnosis import advise_on_worker, find_former_worker
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.masking import shown
 from leaseforge_control.schedules import next_runs
@@ -32,6 +33,8 @@ class ScheduleView:
 
     info: ScheduleInfo
     has_workers: bool = False
+    worker_advice: str = ""
+    """What to do if it is late."""
 
     @property
     def is_orphaned(self) -> bool:
@@ -164,7 +167,10 @@ class ScheduleList:
 
 def schedule_view(snapshot: Snapshot, info: ScheduleInfo) -> ScheduleView:
     """Joins a schedule with the workers of its queue."""
-    return ScheduleView(info, bool(snapshot.workers_of(info.queue)))
+    if snapshot.workers_of(info.queue):
+        return ScheduleView(info, True, f"No worker of {info.queue} has started this run.")
+    former = find_former_worker(info.queue, snapshot.workers) if info.late_by else None
+    return ScheduleView(info, False, f"No worker runs {info.queue}. {advise_on_worker(former)}")
 
 
 def schedule_list(snapshot: Snapshot, page: SchedulePage, queue: str, offset: int) -> ScheduleList:

@@ -38,8 +38,7 @@ async def _details(store: Store, snapshot: Snapshot, info: WorkerInfo) -> views.
 
 
 async def _load_list(store: Store, snapshot: Snapshot) -> tuple[list[views.Worker], list[Release]]:
-    lost = [worker for worker in snapshot.workers if worker.state is WorkerState.LOST]
-    lost.sort(key=lambda worker: worker.last_seen_at, reverse=True)
+    lost = sorted(snapshot.lost_workers, key=lambda worker: worker.last_seen_at, reverse=True)
     return [await _details(store, snapshot, info) for info in lost[:LATEST_CRASHES]], await store.run(list_releases())
 
 

@@ -78,6 +78,11 @@ class Snapshot:
         """Number of jobs in this state, in one queue or in all."""
         return sum(info.counts.get(state, 0) for info in self.queues if queue in ("", info.name))
 
+    @property
+    def lost_workers(self) -> list[WorkerInfo]:
+        """The workers that have stopped reporting."""
+        return [worker for worker in self.workers if worker.state is WorkerState.LOST]
+
     def workers_of(self, queue: str) -> tuple[WorkerInfo, ...]:
         """Workers that claim from this queue now: quiet, stopping and lost ones do not."""
         return self.serving.get(queue) or self.serving.get(ALL_QUEUES, ())

@@ -1,4 +1,4 @@
--- read_key: reads one key with GET, HGET, HGETALL or ZRANGE
+-- read_key: reads one key with GET, HGET, HGETALL, LRANGE or ZRANGE
 --
 -- Each command is written out here, because permissions.py reads the rules of the Redis users from the scripts.
 --
@@ -14,6 +14,8 @@ local function read_key(K, A)
     return redis.call('HGET', K.any, unpack(A, 2)) or ''
   elseif A[1] == 'HGETALL' then
     return redis.call('HGETALL', K.any)
+  elseif A[1] == 'LRANGE' then
+    return redis.call('LRANGE', K.any, unpack(A, 2))
   end
   return redis.call('ZRANGE', K.any, unpack(A, 2))
 end

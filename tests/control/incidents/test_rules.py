@@ -188,24 +188,22 @@ def test_damaged_job_type_does_not_break_the_rules(job_type: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("crash", "worker_queue", "seen_ago_s", "expected"),
+    ("crash", "has_held", "seen_ago_s", "expected"),
     [
-        ({}, "billing", 60, "worker_lost"),
-        ({}, "billing", 3000, "worker_lost leases_lost"),
-        ({"crashed_jobs": [LostJob("1", "billing", "pay", "retrying")]}, "billing", 60, "job_crashes"),
-        ({"crashed_jobs": [LostJob("1", "billing", "pay", "retrying")]}, "mail", 60, "job_crashes worker_lost"),
-        ({"error_groups": [error_group(kind="poison", size=1, last_at=ago(50))]}, "billing", 60, "job_crashes"),
-        (
-            {"error_groups": [error_group(kind="poison", size=1, last_at=ago(70))]},
-            "billing",
-            60,
-            "job_crashes worker_lost",
-        ),
+        ({}, False, 60, "worker_lost"),
+        ({}, False, 3000, "worker_lost leases_lost"),
+        ({"dismissed_crash_at": ago(60)}, False, 3000, "worker_lost"),
+        ({"dismissed_crash_at": ago(2000)}, False, 3000, "worker_lost leases_lost"),
+        ({"crashed_jobs": [LostJob("1", "billing", "pay", "retrying")]}, True, 60, "job_crashes"),
+        ({"crashed_jobs": [LostJob("1", "billing", "pay", "retrying")]}, False, 60, "job_crashes worker_lost"),
+        ({"error_groups": [error_group(kind="poison", size=1, last_at=ago(50))]}, True, 60, "job_crashes"),
+        ({"error_groups": [error_group(kind="poison", size=1, last_at=ago(50))]}, False, 60, "job_crashes worker_lost"),
     ],
 )
-def test_one_crash_opens_one_incident(crash, worker_queue, seen_ago_s, expected):
-    lost = worker(worker_queue, state=WorkerState.LOST, last_seen_at=ago(seen_ago_s))
-    signals = Signals(throughput=[Point(ago(9), 0, 0, 0, 0, 0, recovered=2, fenced=0)], **crash)
+def test_one_crash_opens_one_incident(crash, has_held, seen_ago_s, expected):
+    lost = worker("billing", state=WorkerState.LOST, last_seen_at=ago(seen_ago_s))
+    throughput = [Point(ago(9), 0, 0, 0, 0, 0, recovered=2, fenced=0)]
+    signals = Signals(throughput=throughput, crash_holders=[lost.id] * has_held, **crash)
 
     assert " ".join(incident.kind for incident in find_incidents(snapshot(lost), signals)) == expected
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from leaseforge.features.workers.model import ReportedJob, WorkerInfo
 from leaseforge.model.decoding import datetime_or_none, fence_of_token, int_or_zero, read_progress
-from leaseforge.model.jobs import Progress
+from leaseforge.model.jobs import ENDED, JobState, Progress
 from leaseforge.model.keys import lost_key, queue_key
 from leaseforge.model.validation import is_job_id, queue_name_problem
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
@@ -55,19 +55,25 @@ def get_reported_leases(info: WorkerInfo) -> Plan[tuple[ReportedJobLease, ...]]:
 
 @dataclass(frozen=True, slots=True)
 class LostJob:
-    """A job that was recovered from a worker, and its current state."""
+    """A job that was recovered from a worker, its current state, and its last worker. An erased job has no state."""
 
     id: str
     queue: str
     type: str
     state: str
+    worker: str = ""
+
+    @property
+    def is_unfinished(self) -> bool:
+        """True if the job runs, or will run again."""
+        return self.state not in ("", *ENDED, JobState.DELETED)
 
 
 def lost_jobs(info: WorkerInfo) -> Plan[tuple[LostJob, ...]]:
     """The jobs whose leases the worker lost within the last hour, at most 100 of each of its queues."""
     queues = [name for name in info.queues if queue_name_problem(name) is None]
     replies = yield from Pipeline([lost_call(queue, info.id) for queue in queues])
-    return tuple(job for jobs in replies for job in jobs)
+    return tuple(job for jobs in replies for job in jobs if job.state)
 
 
 def lost_call(queue: str, worker_id: str) -> Call[list[LostJob]]:
@@ -76,13 +82,13 @@ def lost_call(queue: str, worker_id: str) -> Call[list[LostJob]]:
 
 
 def crashed_call(queue: str) -> Call[list[LostJob]]:
-    """The jobs of a queue that recently crashed for the second time, newest first."""
+    """The jobs of a queue that recently crashed for at least the second time, newest first."""
     return _listed_jobs_call(queue, queue_key(queue, "crashed"))
 
 
 def _listed_jobs_call(queue: str, key: str) -> Call[list[LostJob]]:
     def read(raw: Sequence[Any]) -> list[LostJob]:
-        return [LostJob(job_id, queue, job_type, state) for job_id, job_type, state in map(_decode_row, raw)]
+        return [LostJob(job_id, queue, *rest) for job_id, *rest in map(_decode_row, raw)]
 
     return script_call("read_lost", queue, (), read, lost=key)
 

@@ -34,12 +34,12 @@ local function charge_crash(K, job, limit, pause, fields)
     count_type(K, 'dead', job_type)
   else
     change_state(job, pause and 'retrying' or 'ready', fields, pause and text(NOW + pause))
-    if crashes == 2 then
-      -- One crash can hit any job of a worker. The second opens an incident.
-      local key = PREFIX .. 'crashed'
-      ignore_damage(redis.pcall('LPUSH', key, job.id))
-      ignore_damage(redis.pcall('LTRIM', key, 0, 99))
-      redis.call('PEXPIRE', key, 3600000)
-    end
+  end
+  if (crashes >= 2 or crashes > limit) and not job.cancel_requested then
+    -- One crash can hit any job of a worker. The second opens an incident, and each further one keeps it open.
+    local key = PREFIX .. 'crashed'
+    ignore_damage(redis.pcall('LPUSH', key, job.id))
+    ignore_damage(redis.pcall('LTRIM', key, 0, 99))
+    redis.call('PEXPIRE', key, 3600000)
   end
 end

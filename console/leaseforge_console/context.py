@@ -103,6 +103,7 @@ class RequestContext:
         """Audits a refusal that the page shows beside a field, and returns its text."""
         await self.request.app.state.audit_refusal(error, self.request.scope)
         subject = "all queues" if error.queue == ALL_QUEUES else error.queue
+        subject += f", the queue of the task {error.task}" if error.task else ""
         return f"You have no access to {subject} (your queues: {', '.join(self.identity.queues or ())})."
 
     def audit_link(self) -> Link | None:

@@ -29,7 +29,10 @@ ALLOWED = {
     "engine/leaseforge/store/connections.py: _connect",
     # Attributes of our own Context, which are private only to the authors of tasks.
     "engine/leaseforge/tasks/current.py: _claimed",
+    "engine/leaseforge/tasks/current.py: _registry",
     "engine/leaseforge/tasks/current.py: _run",
+    # Of our own stand-in for a payload. A public name could collide with a field of the payload.
+    "engine/leaseforge/tasks/payload_fields.py: _state",
     # Attributes of our own Retry. Public names could collide with those of a user's subclass.
     "engine/leaseforge/celery/retries.py: _keeps_steps",
     "engine/leaseforge/model/retry_policy.py: _has_reason",

@@ -22,6 +22,7 @@ from leaseforge.django.results import Payload
 from leaseforge.model import mistakes
 from leaseforge.testing import run_task
 from tests.support import eventually_sync
+from tests.support.published_tasks import publish
 
 
 @pytest.fixture(scope="session")
@@ -116,6 +117,19 @@ def test_key_and_search_get_arguments_by_name(tasks: Any, backend: Backend, args
     [job] = backend.client.jobs("address:ada")
     assert (job.id, job.key, job.key_limit) == (result.id, key, 1)
     assert (job.ordered, job.cost) == (True, 3)
+
+
+@pytest.mark.parametrize(
+    ("payload", "key"),
+    [({"args": ["ada", "sales"]}, "sales"), ({"args": ["ada"], "kwargs": {"team": "sales"}}, "sales")],
+)
+def test_job_by_name_gets_its_key_from_either_kind_of_argument(tasks: Any, backend: Backend, payload, key) -> None:
+    task = Adapter(tasks.invite).task
+    backend.client.run(publish(task))
+
+    job = backend.client.job(backend.client.enqueue(task.name, payload, cost=3))
+
+    assert (job.key, job.ordered) == (key, True)
 
 
 def test_missing_argument_of_a_key_is_named(tasks: Any) -> None:

@@ -46,6 +46,9 @@ _MORTAL = ("stats:", "idem:", "unique:", "claim:", "lost:", "crashed", "poison:"
 _OF_SYSTEM = (
     "schema",
     "forms",
+    "types",
+    "task-workers:",
+    "idem:",
     "signatures",
     "signatures-published",
     "task-defaults",

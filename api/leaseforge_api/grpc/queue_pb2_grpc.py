@@ -65,7 +65,7 @@ class QueueServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def EnqueueTask(self, request, context):
-        """Stores one job. It retries without limit unless max_retries is set.
+        """Stores one job. It retries without limit, unless max_retries or its task sets one.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

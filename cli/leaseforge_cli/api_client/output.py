@@ -94,7 +94,7 @@ def print_page(page: Mapping[str, Any], columns: Columns, *, as_json: bool, noun
     total, searched = page.get("total"), page.get("searched")
     unreadable = page.get("unreadable", ())
     for entry in unreadable:
-        print_warning({"warning": f"the server {entry['error']}"})
+        click.echo(f"warning: the server {cell(entry['error'])}", err=True)
     if total is not None and total > len(items) + len(unreadable):
         click.echo(f"{len(items):,} of {total:,} {noun} shown; use --limit for more", err=True)
     elif total is None and page.get("next"):
@@ -110,12 +110,6 @@ def print_fields(fields: Mapping[str, object]) -> None:
         lines = value.splitlines() if isinstance(value, str) else [value]
         text = ("\n" + " " * (width + 2)).join(map(cell, lines))
         click.echo(f"{name.ljust(width)}  {text}")
-
-
-def print_warning(reply: dict[str, Any]) -> None:
-    """Prints the `warning` of a response to standard error, if it has one."""
-    if "warning" in reply:
-        click.echo(f"warning: {cell(reply['warning'])}", err=True)
 
 
 def cell(value: object) -> str:

@@ -13,7 +13,7 @@ from leaseforge.model import limits
 from leaseforge.model.config import seconds
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.files import read_json, read_payload
-from leaseforge_cli.api_client.output import SettingType, cell, json_option, parse_time, print_json, print_warning
+from leaseforge_cli.api_client.output import SettingType, cell, json_option, parse_time, print_json
 
 DELAY = SettingType(seconds(0, limits.MAX_DELAY_MS / 1000))
 TIMEOUT = SettingType(seconds(0.001, limits.MAX_TIMEOUT_MS / 1000))
@@ -31,12 +31,15 @@ def _parse_cost(text: str) -> float:
     raise ValueError(f"must be a number from 0 to {limits.MAX_COST:,}")
 
 
+COST = SettingType(_parse_cost)
+
+
 class _EnqueueCommand(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Warns of `--ordered false`, because the value becomes the payload. After `--json`, a payload is usual."""
         for flag, value in pairwise(args):
             if flag == "--ordered" and value in ("true", "false"):
-                fix = "To turn the flag off, leave it out. Otherwise put the payload before it"
+                fix = "To turn the flag off, write --no-ordered. Otherwise put the payload before it"
                 click.echo(f"warning: {flag} takes no value, so it is on, and the payload is {value}. {fix}", err=True)
         return super().parse_args(ctx, args)
 
@@ -44,8 +47,8 @@ class _EnqueueCommand(click.Command):
 @click.command(cls=_EnqueueCommand)
 @click.argument("type")
 @click.argument("payload", default="null", metavar="[JSON | @FILE | -]")
-@click.option("--queue", help="queue  [default: default]")
-@click.option("--priority", type=int, help="jobs with a higher priority run first  [default: 0]")
+@click.option("--queue", help="queue  [default: set by the task]")
+@click.option("--priority", type=int, help="jobs with a higher priority run first  [default: set by the task]")
 @click.option(
     "--delay",
     "delay_seconds",
@@ -84,10 +87,10 @@ class _EnqueueCommand(click.Command):
 )
 @click.option("--expires-at", type=SettingType(parse_time), metavar="TIME", help="start no attempt after this time")
 @click.option("--key", help="a customer, for example; jobs with different keys take turns")
-@click.option("--key-limit", type=int, help="jobs of this key that run at once  [default: no limit]")
-@click.option("--ordered", is_flag=True, default=None, help="run after the earlier ordered jobs of this key")
+@click.option("--key-limit", type=int, help="jobs of this key that run at once  [default: set by the task]")
+@click.option("--ordered/--no-ordered", default=None, help="run after the earlier ordered jobs of this key")
 @click.option(
-    "--cost", type=SettingType(_parse_cost), metavar="UNITS", help="units of a rate that each start uses  [default: 1]"
+    "--cost", type=COST, metavar="UNITS", help="units of a rate that each start uses  [default: set by the task]"
 )
 @click.option("--tag", "tags", multiple=True, help="tag; repeat for several")
 @click.option("--idempotency-key", help="make it safe to repeat this command within 24 hours")
@@ -96,17 +99,14 @@ def enqueue(type: str, payload: str, idempotency_key: str | None, as_json: bool,
     """Enqueue a job and print its id. TYPE is the name of the task.
 
     The payload is JSON: an argument, a file (@FILE) or standard input (-). The default is null. The task receives the
-    payload unchanged.
+    payload unchanged. The task's options apply unless you set others. An empty --key or --unique-key declines its key.
     """
     fields = {name: value for name, value in options.items() if value not in (None, ())}
-    if "unique_ttl_seconds" in fields and "unique_key" not in fields:
-        click.echo("warning: --unique-ttl has no effect without --unique-key", err=True)
     request = {"type": type, "payload": msgspec.Raw(read_payload(payload))} | fields
     with api_client() as client:
         # The key makes retries safe.
         response = client.send("POST", "jobs", body=request, key=idempotency_key or str(uuid.uuid4()))
     job = response.json()
-    print_warning(job)
     if as_json:
         print_json(job)
         return
@@ -131,6 +131,4 @@ def batch(request: str, add_to: str | None, idempotency_key: str | None) -> None
     path = "batches" if add_to is None else f"batches/{segment(add_to)}/jobs"
     with api_client() as client:
         response = client.send("POST", path, body=body, key=idempotency_key or str(uuid.uuid4()))
-    reply = {"id": add_to} if add_to else response.json()
-    print_warning(reply)
-    click.echo(reply["id"])
+    click.echo(add_to or response.json()["id"])

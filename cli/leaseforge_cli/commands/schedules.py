@@ -26,11 +26,10 @@ from leaseforge_cli.api_client.output import (
     print_json,
     print_page,
     print_table,
-    print_warning,
     reason_option,
     yes_option,
 )
-from leaseforge_cli.commands.enqueue import TIMEOUT
+from leaseforge_cli.commands.enqueue import COST, TIMEOUT
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 DAY_S = 86_400
@@ -50,7 +49,7 @@ RUN_COLUMNS: Columns = {
     "missed before": lambda run: run["missed"],
     "job": lambda run: run["job_id"],
 }
-JOB_OPTIONS = ("queue", "priority", "max_attempts", "timeout_seconds", "tags")
+JOB_OPTIONS = ("queue", "priority", "key", "cost", "max_attempts", "timeout_seconds", "tags")
 
 name_argument = click.argument("name")
 queue_option = click.option("--queue", help="needed if several queues have a schedule of this name")
@@ -141,8 +140,12 @@ def preview(cron: str | None, every_seconds: float | None, timezone: str, count:
 )
 @click.option("--overlap", type=click.Choice(get_args(Overlap)), help="if the last job has not ended  [default: skip]")
 @click.option("--missed", type=click.Choice(get_args(Missed)), help="after a time without workers  [default: run_once]")
-@click.option("--queue", help="queue of the jobs  [default: default]")
-@click.option("--priority", type=int, help="jobs with a higher priority run first  [default: 0]")
+@click.option("--queue", help="queue of the jobs  [default: set by the task]")
+@click.option("--priority", type=int, help="jobs with a higher priority run first  [default: set by the task]")
+@click.option("--key", help="jobs with different keys take turns  [default: set by the task]")
+@click.option(
+    "--cost", type=COST, metavar="UNITS", help="units of a rate that each start uses  [default: set by the task]"
+)
 @click.option("--max-attempts", type=int, help="failures before a job is dead  [default: set by the task]")
 @click.option("--timeout", "timeout_seconds", type=TIMEOUT, metavar="SECONDS", help="time limit for one attempt")
 @click.option("--tag", "tags", multiple=True, help="tag; repeat for several")
@@ -161,7 +164,6 @@ def save(name: str, type: str | None, payload: str, as_json: bool, **options: An
         raise click.UsageError("give TYPE to set options of the job")
     with api_client() as client:
         saved = client.send("PUT", f"schedules/{segment(name)}", body=request).json()
-    print_warning(saved)
     _print_summary(saved, as_json=as_json)
 
 

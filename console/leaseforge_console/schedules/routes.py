@@ -10,6 +10,7 @@ from litestar.params import FromPath, FromQuery
 from leaseforge.features.schedules.actions import get_schedule, list_schedules
 from leaseforge.features.schedules.model import ScheduleInfo, SchedulePage
 from leaseforge.model.errors import BadInput, FieldProblem, ScheduleInCode, ScheduleNotFound
+from leaseforge.model.limits import MAX_TYPE_BYTES
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
@@ -27,6 +28,7 @@ from leaseforge_console.schedules import action_routes, views
 from leaseforge_console.schedules.form import ScheduleForm
 from leaseforge_console.schedules.views import ScheduleView
 from leaseforge_console.tables import TableQuery
+from leaseforge_console.task_defaults import read_task_defaults
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import schedules as actions
 from leaseforge_control.live.poller import Topic
@@ -61,15 +63,17 @@ async def show_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str 
 
 
 @get("/new-schedule", **confirms(catalog.SCHEDULE_SAVE))
-async def new_schedule(ctx: Ctx) -> Response[Any]:
+async def new_schedule(ctx: Ctx, type: FromQuery[str] = "", queue: FromQuery[str] = "") -> Response[Any]:
     """Shows the empty form. Its path is outside /schedules, where any word can be a name."""
-    return await ctx.render("schedules/edit.html", ScheduleForm.empty(), _PAGE)
+    form = ScheduleForm.empty()
+    form.values.update(type=type.strip()[:MAX_TYPE_BYTES], queue=queue.strip()[:64])
+    return await _render_form(ctx, form)
 
 
 @get("/schedules/{schedule:str}/edit", **confirms(catalog.SCHEDULE_SAVE))
 async def edit_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Shows the form of a stored schedule."""
-    return await ctx.render("schedules/edit.html", await _stored_form(ctx, schedule, queue), _PAGE)
+    return await _render_form(ctx, await _stored_form(ctx, schedule, queue))
 
 
 @get("/schedule-preview", **permission(Permission.SCHEDULES_READ))
@@ -85,7 +89,7 @@ async def preview_form(ctx: Ctx, schedule: FromQuery[str] = "", queue: FromQuery
     """Shows the form again with a new preview, for browsers without JavaScript."""
     form = await _stored_form(ctx, schedule, queue) if schedule else ScheduleForm.empty()
     form.fill(await ctx.form())
-    return await ctx.render("schedules/edit.html", form, _PAGE)
+    return await _render_form(ctx, form)
 
 
 @post("/new-schedule", **performs(catalog.SCHEDULE_SAVE))
@@ -105,13 +109,19 @@ async def _stored_form(ctx: RequestContext, name: str, queue: str | None) -> Sch
     ctx.identity.require_queues(info.queue)
     if info.is_declared:
         raise ScheduleInCode(name)
-    return ScheduleForm.of(info, with_payload=ctx.identity.can(Permission.PAYLOADS_READ))
+    defaults = await read_task_defaults(ctx.store, info.job.type, info.queue, is_schedule=True)
+    return ScheduleForm.of(info, defaults, with_payload=ctx.identity.can(Permission.PAYLOADS_READ))
+
+
+async def _render_form(ctx: RequestContext, form: ScheduleForm, *, status: int = 200) -> Response[Any]:
+    form.defaults = await read_task_defaults(ctx.store, form.values["type"], form.values["queue"], is_schedule=True)
+    return await ctx.render("schedules/edit.html", form, _PAGE, status=status)
 
 
 async def _save(ctx: RequestContext, form: ScheduleForm) -> Response[Any]:
     form.fill(await ctx.form())
     if form.errors:
-        return await ctx.render("schedules/edit.html", form, _PAGE, status=409)
+        return await _render_form(ctx, form, status=409)
     name = form.values["name"]
     try:
         if form.stored is None:
@@ -119,10 +129,10 @@ async def _save(ctx: RequestContext, form: ScheduleForm) -> Response[Any]:
         info = await actions.save_schedule(ctx.action, name, form.to_job(ctx.user), form.to_schedule())
     except BadInput as error:
         form.errors = by_field(error)
-        return await ctx.render("schedules/edit.html", form, _PAGE, status=422)
+        return await _render_form(ctx, form, status=422)
     except QueueNotPermitted as error:
         form.errors = {"queue": await ctx.explain_refusal(error)}
-        return await ctx.render("schedules/edit.html", form, _PAGE, status=403)
+        return await _render_form(ctx, form, status=403)
     blocker = find_blocker(await ctx.snapshot(), info.queue, info.job.type)
     toast = Flash("bad" if blocker else "good", f"Saved {name}. {blocker}".strip())
     return ctx.redirect(HOME + ScheduleView(info).path(), toast)

@@ -16,6 +16,7 @@ from leaseforge.store.async_store import Store
 from leaseforge.store.call import Plan
 from leaseforge_control.actions.bulk_permissions import check_bulk_permission, limit_request, touched_queues
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.task_access import authorize_move
 from leaseforge_control.background.wakeup import WakeupEvent
 
 MAX_ABOUT = 200
@@ -35,6 +36,8 @@ async def create_operation(
     engine.check_request(request)
     request = await limit_request(context.store, context.identity, request)
     _authorize(context, request)
+    if request.change.to_queue is not None:
+        await authorize_move(context, request.query, request.change.to_queue)
     request = replace(request, about=await _describe_errors(context.store, request))
     about = {"about": request.about} if request.about else {}
     context.note(action=request.action, **audit_fields(request.query), **about)

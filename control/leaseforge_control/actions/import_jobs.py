@@ -12,6 +12,7 @@ from leaseforge.model.query import JobQuery
 from leaseforge_auth.access.jobs import may_read_payload
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.enqueue import enqueue_jobs
+from leaseforge_control.actions.task_access import authorize_jobs
 from leaseforge_control.jobs.offload import run_sized
 from leaseforge_control.masking import shown
 
@@ -29,7 +30,7 @@ class ImportResult(NamedTuple):
 
 async def import_jobs(context: ActionContext, jobs: Sequence[NewJob]) -> list[ImportResult]:
     """Stores each job whose id is new in all queues. A job that differs from the one with its id is refused."""
-    context.authorize(*dict.fromkeys(job.queue for job in jobs))
+    await authorize_jobs(context, jobs)
     positions: dict[str, list[int]] = {}
     for position, job in enumerate(jobs):
         positions.setdefault(job.id, []).append(position)

@@ -19,6 +19,7 @@ from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.task_access import authorize_jobs
 from leaseforge_control.copied_masks import check_no_copied_mask
 from leaseforge_control.jobs.offload import run_sized
 from leaseforge_control.reads.reader import Reader, load_job
@@ -73,6 +74,8 @@ async def edit_job(
 
 async def _check_new_payload(context: ActionContext, job: Job, payload: bytes) -> None:
     before = job.payload or b""
+    if payload != before:
+        await authorize_jobs(context, [job])
     context.note(payload_changed=payload != before, bytes_before=len(before))
     await run_sized(len(before) + len(payload), check_no_copied_mask, payload, job.payload, job.content_type)
 

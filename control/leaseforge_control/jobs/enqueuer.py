@@ -1,17 +1,23 @@
 """Enqueues the job of one request, for the HTTP server and the gRPC gateway."""
 
+import asyncio
+import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 
 import structlog
 from msgspec import Struct
 
 from leaseforge.client.enqueue_batcher import EnqueueBatcher
+from leaseforge.client.option_batcher import OptionBatcher
 from leaseforge.core.queries.jobs import job_call
+from leaseforge.core.queries.task_catalog import REUSE_S, read_recent_catalog
+from leaseforge.core.transitions.inheritance import inherit_at_once
 from leaseforge.core.transitions.journal_setting import check_journal_is_on, wait_for_postgres
-from leaseforge.model.errors import IdempotencyConflict
+from leaseforge.model.errors import IdempotencyConflict, LeaseforgeError
 from leaseforge.model.jobs import Durability, Job, NewJob, ResultCode
+from leaseforge.model.task_options import TaskCatalog
 from leaseforge.observability import log_events, tracing
 from leaseforge.store.async_store import Store
 from leaseforge_control.errors import TooBusy
@@ -19,6 +25,8 @@ from leaseforge_control.errors import TooBusy
 MAX_WAITING = 4_000
 MAX_WAITING_BYTES = 64 * 1024 * 1024
 """Limits of the jobs that wait in this process, over all queues. More are refused with TooBusy."""
+CATALOG_VALID_S = 30.0
+"""While the catalog cannot be read, its copy serves for this long. The other nodes of a cluster may still work."""
 
 log = structlog.get_logger()
 
@@ -48,18 +56,41 @@ class Enqueuer:
         self._is_alone = is_alone
         self._is_open = False
         self._batcher = EnqueueBatcher(store)
+        self._options = OptionBatcher(store, self.find_catalog)
+        self._catalog = TaskCatalog()
+        self._catalog_expires_at = 0.0
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Accepts jobs inside the block. Leaving it waits until all accepted jobs are stored."""
         self._is_open = True
+        copying = asyncio.create_task(self._copy_catalog())
         try:
             yield
             self._is_open = False
             await self._batcher.drain()
         finally:
             self._is_open = False
+            copying.cancel()
             await self._batcher.abort()
+            await asyncio.wait([copying])
+
+    async def _copy_catalog(self) -> None:
+        """Spares requests the round trip. If it fails, they read the catalog themselves and report the error."""
+        while True:
+            with suppress(LeaseforgeError):
+                self._catalog = await self._store.run(read_recent_catalog(0))
+                self._catalog_expires_at = time.monotonic() + CATALOG_VALID_S
+            await asyncio.sleep(REUSE_S)
+
+    def find_catalog(self) -> TaskCatalog | None:
+        """Returns the copy of the options that workers have published, unless it is outdated."""
+        return self._catalog if time.monotonic() < self._catalog_expires_at else None
+
+    async def inherit_options(self, job: NewJob) -> NewJob:
+        """Returns the job with the options of its task. Raises BadInput or an error of Redis."""
+        catalog = self.find_catalog()
+        return (catalog and inherit_at_once(job, catalog)) or await self._options.inherit(job)
 
     async def enqueue(self, job: NewJob) -> Accepted:
         """Stores one validated job and logs it. With `Durability.JOURNAL`, returns when Postgres has it, too.

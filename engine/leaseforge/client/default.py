@@ -207,7 +207,7 @@ async def aenqueue(job: NewJob[Result]) -> JobHandle[Result]:
         return JobHandle(**vars(await eager.aenqueue(job)))
     client = await _current_clients().of_running_loop()
     try:
-        return job_ref(job, await client._store_job(job), JobHandle)
+        return job_ref(*await client._store_job(job), JobHandle)
     except StoreUnavailable as error:
         _advise_on_url(error)
         raise

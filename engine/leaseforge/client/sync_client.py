@@ -14,6 +14,7 @@ from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.core.queries.queues import QueueInfo, get_queue, list_queues
 from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.inheritance import inherit_options
 from leaseforge.core.transitions.mark_error_known import mark_error_known
 from leaseforge.core.transitions.queue_actions import resume_queue
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation
@@ -88,6 +89,8 @@ class Client:
         been stored: repeat the call with the same `idempotency_key`, or the same `id` while the job is kept.
         """
         job = build_job(task, payload, options)
+        if job.inherits:
+            [job] = self.store.run(inherit_options([job]))
         return plans.job_ref(job, self.store.run(enqueue_job(job)))
 
     def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:

@@ -1,16 +1,16 @@
 """A job from the command line."""
 
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
-from leaseforge import Members
+from leaseforge import Members, task
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.store.sync_store import SyncStore
-from leaseforge_cli.api_client.client import ApiClient
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Api, Run
+from tests.support import eventually_sync
+from tests.support.published_tasks import publish
 
 pytestmark = pytest.mark.usefixtures("api")
 
@@ -100,7 +100,7 @@ def test_a_batch_is_created_and_extended(run: Run, api_store: SyncStore) -> None
         (["false", "--ordered"], False, ""),
         (["--ordered", "--json", "0"], 0, ""),
         (["--ordered", "--json", "false"], False, ""),
-        (["--ordered", "--unique-ttl", "60"], None, "no effect without --unique-key"),
+        (["--ordered", "--unique-ttl", "60"], None, ""),
     ],
 )
 def test_value_with_another_meaning_only_warns(run: Run, arguments, payload, warning) -> None:
@@ -111,9 +111,16 @@ def test_value_with_another_meaning_only_warns(run: Run, arguments, payload, war
     assert (bool(result.err), warning in result.err) == (bool(warning), True)
 
 
-def test_warning_of_the_server_is_printed(run: Run, monkeypatch) -> None:
-    reply = SimpleNamespace(status=201, json=lambda: {"id": "7", "warning": "Name the task's queue"})
-    monkeypatch.setattr(ApiClient, "send", lambda *_, **__: reply)
+def test_job_gets_the_options_of_its_task_unless_the_command_declines_them(run: Run, api_store) -> None:
+    @task(name="cli.event", queue="cli.events", key=lambda account: account, ordered=True)
+    def apply_event(account: str) -> None: ...
 
-    for result in (run("enqueue", "welcome"), run("batch", "{}")):
-        assert (result.out, result.err) == ("7\n", "warning: Name the task's queue\n")
+    api_store.run(publish(apply_event))
+
+    def enqueue(*arguments):
+        job = run("enqueue", "cli.event", '{"account": "a"}', *arguments, "--json").json()
+        return job["queue"], job["key"], job["ordered"]
+
+    eventually_sync(lambda: enqueue() == ("cli.events", "a", True))
+    assert enqueue("--no-ordered") == ("cli.events", "a", False)
+    assert enqueue("--key", "") == ("cli.events", None, False)

@@ -193,12 +193,13 @@ async def test_a_form_is_filled_in_like_a_job(operator: Visitor, store: Store) -
 
 
 @pytest.mark.parametrize("options", [{}, {"key": "acme", "ordered": True}, {"cost": 5}])
-async def test_a_duplicate_warns_that_it_loses_key_and_cost(operator, store, options):
+async def test_a_duplicate_keeps_key_and_cost_and_warns_that_it_loses_its_own_order(operator, store, options):
     job = await store.run(enqueue_job(new_job("send_email", **options)))
 
-    page = await operator.text(f"{PATH}?like={job.id}")
+    page = (await operator.get(f"{PATH}?like={job.id}")).text
 
-    assert ("key is not copied" in page, "cost is not copied" in page) == ("key" in options, "cost" in options)
+    assert ('value="acme"' in page, 'value="5"' in page) == ("key" in options, "cost" in options)
+    assert ("are not copied" in page) == ("ordered" in options)
 
 
 async def test_roles_see_no_more_than_they_may(visit: Callable[[Role], Any], store: Store) -> None:

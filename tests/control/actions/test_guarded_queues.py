@@ -1,4 +1,4 @@
-"""A caller who is limited to a guarded queue cannot run the task of another queue, through any entrance."""
+"""A guarded queue runs no task of another queue, through any entrance, even for a caller who has both queues."""
 
 import grpc
 import pytest
@@ -25,7 +25,7 @@ async def test_the_task_of_another_queue_does_not_run(operator, store, redis_url
     def refund() -> None:
         refunds.append(1)
 
-    token, job = await create_token(store, ["mail"]), {"type": "refund", "queue": "mail"}
+    token, job = await create_token(store, ["mail", "payments"]), {"type": "refund", "queue": "mail"}
     async with a_worker(
         secure_url(redis_url, "worker"), refund, queues="mail,payments", guarded_queues=parse_guards("mail")
     ):

@@ -6,10 +6,12 @@ import pytest
 
 from leaseforge import task
 from leaseforge.core.queries.search_fields import list_search_fields
+from leaseforge.core.queries.task_catalog import read_recent_catalog
 from leaseforge.features.workers.model import Registered, WorkerState
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.loops.registration import WorkerRegistration
+from leaseforge_worker.loops.task_publisher import TaskPublisher
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.settings import WorkerSettings
 from tests.support.live_queue import LiveQueue
@@ -103,9 +105,10 @@ def test_a_quiet_worker_resumes_once_at_the_end_of_its_command(replies, commands
     assert harness.commands == commands
 
 
-def test_task_details_are_published_once_after_the_first_successful_report() -> None:
+def test_task_details_are_published_once_after_the_first_successful_report(monkeypatch) -> None:
     away = StoreUnavailable("away")
     harness = RegistrationHarness(away, NOTHING, away, NOTHING, 1, 1, 1, 1, NOTHING, tasks=[echo])
+    monkeypatch.setattr(TaskPublisher, "renew", lambda *_: True)  # it has its own tests
 
     harness.report(4)
 
@@ -136,3 +139,14 @@ def test_search_fields_come_back_after_redis_lost_its_data(redis_url: str) -> No
         harness.report()
 
         assert [field.name for field in line.run(list_search_fields())] == ["order"]
+
+
+def test_task_options_come_back_after_redis_lost_its_data(redis_url: str) -> None:
+    with LiveQueue(redis_url) as line:
+        harness = RegistrationHarness(tasks=[echo], store=line)
+        harness.report()
+        line.raw.flushdb()
+
+        harness.report()
+
+        assert list(line.run(read_recent_catalog(0)).versions) == ["echo"]

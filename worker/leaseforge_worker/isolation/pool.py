@@ -23,6 +23,7 @@ from leaseforge_worker.isolation.protocol import (
     FromChild,
     InterruptRun,
     MistakeFrame,
+    NewCatalog,
     ProgressFrame,
     Raised,
     Ready,
@@ -67,6 +68,7 @@ class _Child:
         self.ready = False
         self.lease_until = 0.0
         self.start_error = ""
+        self.catalog_revision = ""
         self.stacks: SimpleQueue[str] = SimpleQueue()
         self.timer: asyncio.TimerHandle | None = None
 
@@ -121,6 +123,7 @@ class ChildPool:
         """True if a child starts at once and stays when idle. Its start checks the tasks that no variable names."""
         self._first_start: asyncio.Future[str] | None = None
         self._send_soon = in_event_loop(_Child.send)
+        self._tasks = tasks
         self._loop = loop
         self._started = started
         self._ended = ended
@@ -305,6 +308,9 @@ class ChildPool:
         trace = job.trace.carried if job.trace else ("", "")
         if not job.trace and self._begin.is_tracing:  # only the child may have a tracer provider
             trace = claim.traceparent or "", claim.tracestate or ""
+        if child.catalog_revision != (catalog := self._tasks.catalog).revision:
+            child.catalog_revision = catalog.revision
+            child.send(NewCatalog(catalog))
         child.send(Run(claim, child.isolation, child.lease_until, trace, job.policy.max_attempts if job.policy else 0))
         self._started(job)
         if self._renewal_timer is None:

@@ -1,0 +1,17 @@
+-- Recognizes a repeated request by its idempotency key.
+
+-- Returns whether a request equals the one that used its idempotency key first. idempotency.py explains the hashes.
+local function is_repeat(extra, first_hash, seen_in_call)
+  local sorted, name = extra.body_sorted or extra.body, 'idem:' .. extra.idem .. ':sorted'
+  return first_hash == extra.body or first_hash == extra.body_layout_1 or first_hash == sorted
+    or (seen_in_call[name] or redis.pcall('GET', PREFIX .. name)) == sorted
+end
+
+-- Keeps the keys of lists and of single jobs apart. The first to use a digest leaves its mark between hash and id, and
+-- the other kind gets a second name. Earlier releases skip that character and write a space, which fits both kinds.
+local function choose_idem(extra)
+  local second = extra.idem .. extra.idem_mark
+  local mark = string.sub(redis.call('GET', PREFIX .. 'idem:' .. extra.idem) or '', 65, 65)
+  local is_of_other_kind = mark ~= '' and mark ~= ' ' and mark ~= extra.idem_mark
+  return (is_of_other_kind or redis.call('EXISTS', PREFIX .. 'idem:' .. second) == 1) and second or extra.idem
+end

@@ -1,0 +1,264 @@
+"""The rule by which a job that was created by name inherits the options of its task."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from datetime import datetime
+from enum import IntEnum
+from fnmatch import fnmatchcase
+from typing import Any, Literal
+from uuid import UUID
+
+import msgspec
+
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.job_request import NewJob
+from leaseforge.model.limits import MAX_KEY_BYTES
+from leaseforge.model.validation import check_job, name_problems
+
+DEFAULT_QUEUE = "default"
+EVERY_QUEUE = "*"
+
+FieldKind = Literal["str", "int", "uuid", "any"]
+_FIELD_TYPES: dict[FieldKind, Any] = {"str": str, "int": int, "uuid": UUID, "any": str | int | float}
+_split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+_split_array = msgspec.json.Decoder(list[msgspec.Raw]).decode
+
+
+class Computed(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A task's function for `key`, `unique` or `cost`.
+
+    If it returns one field of the payload unchanged, `paths` are the places where that field can be.
+    """
+
+    paths: tuple[tuple[str | int, ...], ...] = ()
+    kind: FieldKind = "any"
+    default: str | int | float | None = None
+
+    @property
+    def name(self) -> str:
+        """The field as messages name it, or '' if only the task's code can compute the value."""
+        return ".".join(map(str, self.paths[0])) if self.paths else ""
+
+    def read(self, payload: bytes) -> Any:
+        """Returns the value of the field, or None if it is missing or has another type."""
+        for path in self.paths:
+            try:
+                raw: bytes | msgspec.Raw = b"{}" if path and payload in (b"", b"null") else payload
+                for step in path:
+                    raw = _split_array(raw)[step] if isinstance(step, int) else _split_object(raw)[step]
+                return msgspec.json.decode(raw, type=_FIELD_TYPES[self.kind])
+            except LookupError:
+                continue
+            except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+                return None
+        return self.default
+
+
+class TaskOptions(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The options that a task declares for its jobs."""
+
+    app: str = ""
+    """The top-level package of the task."""
+    queue: str = DEFAULT_QUEUE
+    priority: int = 0
+    key: str | Computed | None = None
+    key_limit: int | None = None
+    ordered: bool = False
+    cost: float | Computed | None = None
+    unique: str | Computed | None = None
+    debounce_ms: int | None = None
+    debounce_for_ms: int | None = None
+    expires_ms: int | None = None
+    expires_at: datetime | None = None
+    has_max_attempts: bool = False
+    allowed_queues: tuple[str, ...] = ()
+    """The patterns of the worker's guards that allow the task in other queues."""
+
+
+class VersionState(IntEnum):
+    """The state of the workers that have one version of the tasks. A lower one takes precedence."""
+
+    RUNNING = 0
+    STARTING = 1
+    """For a moment, so that all readers know of the version before its queues get jobs."""
+    STOPPED = 2
+    GONE = 3
+    """Stopped more than an hour ago."""
+
+
+class TaskVersion(msgspec.Struct, frozen=True):
+    """A task as some workers have published it. `served` are their queues."""
+
+    options: TaskOptions
+    served: frozenset[str]
+    state: VersionState = VersionState.RUNNING
+
+    def serves(self, queue: str) -> bool:
+        """Returns whether such a worker has taken jobs of this queue."""
+        return queue in self.served or EVERY_QUEUE in self.served
+
+    def applies_in(self, queue: str) -> bool:
+        """In any other queue, the name may mean a task of another application."""
+        return queue == self.options.queue or self.serves(queue)
+
+
+class TaskCatalog(msgspec.Struct, frozen=True):
+    """The versions of each job type that workers have published. The one that takes precedence comes first."""
+
+    revision: str = ""
+    versions: dict[str, tuple[TaskVersion, ...]] = {}
+
+    def find_required_queue(self, job_type: str, queue: str, has_queue: Callable[[str], bool]) -> str | None:
+        """Returns the task's own queue, if a caller who lacks it must not run the task in `queue`."""
+        current = _current_versions(self.versions.get(job_type, ()))
+        tasks = [version.options for version in [each for each in current if each.applies_in(queue)] or current]
+        for task in tasks:
+            is_allowed_here = any(fnmatchcase(queue, pattern) for pattern in task.allowed_queues)
+            if task.queue == DEFAULT_QUEUE or has_queue(task.queue) or is_allowed_here:
+                return None
+        return tasks[0].queue if tasks else None
+
+
+def _current_versions(versions: Iterable[TaskVersion]) -> list[TaskVersion]:
+    """Returns those that run, and the last one of each application that has stopped within the hour."""
+    current: list[TaskVersion] = []
+    for version in versions:
+        is_other_app = all(version.options.app != each.options.app for each in current)
+        if not current or version.state < VersionState.STOPPED or (is_other_app and version.state < VersionState.GONE):
+            current.append(version)
+    return current
+
+
+def choose_queue(job_type: str, versions: tuple[TaskVersion, ...], fallback: str = DEFAULT_QUEUE) -> str:
+    """Returns the queue for a job that names none. Raises BadInput if several applications have the task.
+
+    The job stays in `fallback` if a worker has the task there, and the task has no other queue that was ever served.
+    """
+    if len(versions) == 1:
+        return _choose_queue_of_app(versions[0].options.queue, versions, fallback)
+    by_app: dict[str, str] = {}
+    for version in _current_versions(versions):
+        app = version.options.app
+        if app not in by_app:
+            own = [each for each in versions if each.options.app == app]
+            by_app[app] = _choose_queue_of_app(version.options.queue, own, fallback)
+    queues = set(by_app.values())
+    if not queues or fallback in queues:
+        return fallback
+    if len(queues) > 1:
+        raise BadInput([FieldProblem("queue", f"is required: several applications have a task '{job_type}'")])
+    return queues.pop()
+
+
+def _choose_queue_of_app(declared: str, versions: Iterable[TaskVersion], fallback: str) -> str:
+    has_fallback = False
+    for version in versions:
+        if declared != DEFAULT_QUEUE and version.serves(declared):
+            return declared
+        has_fallback = has_fallback or version.serves(fallback)
+    return fallback if has_fallback else declared
+
+
+def find_options(versions: Iterable[TaskVersion], queue: str) -> TaskOptions | None:
+    """Returns the options of the task that a job in this queue means."""
+    for version in versions:
+        if version.applies_in(queue):
+            return version.options
+    return None
+
+
+def has_open_queue(job: NewJob, parent_queue: str = DEFAULT_QUEUE) -> bool:
+    """Returns whether the caller has named no queue. A program can also set it after it has created the job."""
+    return "queue" in job.inherits and job.queue in (DEFAULT_QUEUE, parent_queue)
+
+
+def without_duplicate_rules(job: NewJob) -> NewJob:
+    """For a schedule, a child or the `then` of a batch: it inherits no `unique`, `debounce` or `ordered`."""
+    return replace(job, inherits=job.inherits - {"unique", "ordered"}) if job.inherits else job
+
+
+def apply_options(
+    job: NewJob, task: TaskOptions | None, queue: str, compute: Callable[[str], Any] | None = None
+) -> NewJob:
+    """Returns the job in `queue`, with the options of its task wherever the caller has set none. Raises BadInput.
+
+    An option of the task is left out if it cannot be combined with one of the caller. With the task's code at hand,
+    `compute` returns the value of its function for `key`, `unique` or `cost`, or None.
+    """
+    values: dict[str, Any] = {"queue": queue}
+    if task is not None:
+        values |= _inherit_plain_options(job, task)
+        if task.key or task.key_limit or task.ordered or task.unique or task.debounce_ms or task.cost is not None:
+            values |= _inherit_computed_options(job, task, compute)
+    as_sent = {name: sent for name, value in values.items() if (sent := getattr(job, name)) != value}
+    return check_job(replace(job, **values, inherits=frozenset(), as_sent=as_sent)) if as_sent else job
+
+
+def _inherit_plain_options(job: NewJob, task: TaskOptions) -> dict[str, Any]:
+    values: dict[str, Any] = {}
+    if task.priority and "priority" in job.inherits and not job.priority:
+        values["priority"] = task.priority
+    if (task.expires_ms or task.expires_at) and job.expires_ms is None and job.expires_at is None:
+        values.update(expires_ms=task.expires_ms, expires_at=task.expires_at)
+    if task.has_max_attempts and "max_attempts" in job.inherits:
+        values["options"] = replace(job.options, max_attempts=None)  # the worker applies the task's
+    return values
+
+
+def _inherit_computed_options(job: NewJob, task: TaskOptions, compute: Callable[[str], Any] | None) -> dict[str, Any]:
+    problems: list[FieldProblem] = []
+
+    def value_of(option: str, *, is_required: bool = True) -> Any:
+        value = declared = getattr(task, option)
+        if isinstance(declared, Computed):
+            value = declared.read(job.payload) if compute is None else compute(option)
+        if option != "cost":
+            value = str(value) if type(value) in (int, UUID) else value
+            value = None if name_problems(option, value, MAX_KEY_BYTES) else value
+        if value is None and is_required:
+            problems.append(FieldProblem(option, _describe_missing(job.type, declared, is_in_worker=bool(compute))))
+        return value
+
+    values: dict[str, Any] = {}
+    if "key" in job.inherits:
+        values |= _inherit_key_rules(job, task)
+        if job.key is None:
+            values["key"] = value_of("key", is_required=any(values.values()))
+    if task.cost is not None and job.cost is None:
+        values["cost"] = value_of("cost")
+    if "unique" in job.inherits:
+        values |= _inherit_debounce(job, task)
+        if job.unique_key is None and (task.unique is not None or "debounce_ms" in values):
+            values["unique_key"] = f"{job.type}:{value_of('unique')}"
+    if problems:
+        raise BadInput(problems)
+    return values
+
+
+def _inherit_key_rules(job: NewJob, task: TaskOptions) -> dict[str, Any]:
+    if job.ordered:
+        return {}
+    if task.ordered and "ordered" in job.inherits and job.key_limit in (None, 1) and not job.debounce_ms:
+        return {"ordered": True}
+    # A job that cannot keep the order still runs alone, unless its caller has declined the order.
+    limit = 1 if task.ordered and "one_at_a_time" in job.inherits else task.key_limit
+    return {"key_limit": limit} if job.key_limit is None else {}
+
+
+def _inherit_debounce(job: NewJob, task: TaskOptions) -> dict[str, Any]:
+    debounce_ms = job.debounce_ms or task.debounce_ms
+    if debounce_ms is None or job.delay_ms or job.at or job.ordered:
+        return {}
+    has_room = task.debounce_for_ms is not None and task.debounce_for_ms >= debounce_ms
+    debounce_for_ms = job.debounce_for_ms or (task.debounce_for_ms if has_room else None)
+    return {"debounce_ms": debounce_ms, "debounce_for_ms": debounce_for_ms}
+
+
+def _describe_missing(job_type: str, function: Computed | None, *, is_in_worker: bool) -> str:
+    if function is None:
+        return f"is required: the other options of task '{job_type}' need it"
+    if function.name:
+        return f"is required: task '{job_type}' takes it from `{function.name}`, which is missing or invalid"
+    if function.paths or is_in_worker:
+        return f"is required: task '{job_type}' cannot compute it from this payload"
+    return f"is required: task '{job_type}' computes it with a function that only its workers can run"

@@ -1,0 +1,51 @@
+"""Publishes the options of this worker's tasks, and copies those of all workers for its follow-ups."""
+
+import time
+from contextlib import suppress
+from functools import partial
+
+from leaseforge.core.queries.task_catalog import Publication, load_catalog
+from leaseforge.model.errors import StoreError, StoreUnavailable
+from leaseforge.store.sync_store import SyncStore
+from leaseforge.tasks.by_name import describe_task
+from leaseforge.tasks.registry import Registry
+from leaseforge_worker.settings import WorkerSettings
+
+
+class TaskPublisher:
+    """Keeps this version of the tasks current. Jobs that are created by name follow the newest version that runs."""
+
+    def __init__(self, settings: WorkerSettings, tasks: Registry, *, store: SyncStore, run_id: str) -> None:
+        guards = settings.guarded_queues
+        options = {
+            task.name: describe_task(task, [guard.pattern for guard in guards if guard.job_type == task.name])
+            for task in tasks
+        }
+        self._publication = Publication(options, tasks.served_queues)
+        self._tasks = tasks
+        self._store = store
+        self._run_id = run_id
+        self._first_call_at: float | None = None
+        self._is_published = False
+        self._has_withdrawn = False
+
+    def renew(self, ttl_ms: int) -> bool:
+        """Returns False if Redis is not available. Other errors may last, and must not stop the worker."""
+        self._first_call_at = self._first_call_at or time.monotonic()
+        age_ms = round((time.monotonic() - self._first_call_at) * 1000)
+        call = partial(self._publication.call, self._run_id, ttl_ms=ttl_ms, age_ms=age_ms)
+        try:
+            revision = self._store.run(call(with_content=not self._is_published)) or self._store.run(call())
+            self._is_published = True
+            if revision != self._tasks.catalog.revision:
+                self._tasks.catalog = self._store.run(load_catalog(revision))
+        except StoreError as error:
+            return not isinstance(error, StoreUnavailable)
+        return True
+
+    def withdraw(self) -> None:
+        """Tells callers that this worker takes no more jobs. If Redis does not answer, its entry expires."""
+        if self._is_published and not self._has_withdrawn:
+            with suppress(StoreError):
+                self._store.run(self._publication.call(self._run_id, ttl_ms=0, with_content=False))
+                self._has_withdrawn = True

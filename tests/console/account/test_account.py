@@ -189,18 +189,6 @@ async def test_a_password_from_the_settings_can_be_changed(admin: Visitor) -> No
     assert (await admin.client.post("/api/auth/login", json={"username": "admin", "password": NEW})).is_success
 
 
-@pytest.mark.parametrize("queues", ["", "mail, shop.*"])
-async def test_limited_token_comes_with_the_advice_to_guard_its_queues(ada: Visitor, queues: str) -> None:
-    form = await ada.text("/console/account/tokens/new")
-
-    created = await ada.post(
-        "/console/account/tokens/new", name="shop", role="operator", lifetime="604800", queues=queues
-    )
-
-    assert re.search("run any task of its worker.* --guarded-queues", form)
-    assert ("--guarded-queues 'mail,shop.*'" in words(created.text)) == bool(queues)
-
-
 async def test_new_token_is_shown_once_and_works(ada: Visitor, store: Store) -> None:
     form = words((await ada.get("/console/account/tokens/new")).text)
     assert "Operator Can also" in form

@@ -1,0 +1,323 @@
+"""A value arrives equal, or as its annotation asks, or is refused: as an argument, a result, a step and a signal."""
+
+from collections import OrderedDict, namedtuple
+from dataclasses import dataclass, field
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum, StrEnum
+from pathlib import PurePosixPath
+from typing import Annotated, Any, Generic, NamedTuple, NewType, NotRequired, TypedDict, TypeVar
+from uuid import UUID
+
+import attrs
+import msgspec
+import pytest
+from pydantic import BaseModel, ConfigDict, RootModel
+
+from leaseforge import BadInput, Continue, Retry, Steps, TaskError, task
+from leaseforge.testing import EagerClient, run_task
+
+T = TypeVar("T")
+MISSING, REFUSED = object(), object()
+DAY, ID, PRICE = date(2030, 1, 2), UUID(int=7), Decimal("9.99")
+
+
+class Colour(Enum):
+    RED = "red"
+
+
+class Size(StrEnum):
+    SMALL = "small"
+
+
+class Point(NamedTuple):
+    x: int
+    y: int
+
+
+@dataclass
+class Box(Generic[T]):
+    content: T
+
+
+class Customer(BaseModel):
+    name: str
+    since: date
+
+
+class Parcel(msgspec.Struct, rename="camel"):
+    sent_on: date
+
+
+def annotate(function, name, annotation):
+    if annotation is not MISSING:
+        function.__annotations__[name] = annotation
+    return function
+
+
+def taking(annotation):
+    return task(name="takes")(annotate(lambda value: None, "value", annotation))
+
+
+def as_argument(value, annotation):
+    takes = taking(annotation)
+    try:
+        return takes.decode(takes.job(value).payload)["value"]
+    except BadInput:
+        return REFUSED
+
+
+def as_result(value, annotation):
+    client = EagerClient()
+    try:
+        return client.result(client.enqueue(task(name="gives")(annotate(lambda: value, "return", annotation)).job()))
+    except TaskError:
+        return REFUSED
+
+
+def in_workflow(get, **outcomes):
+    seen = []
+
+    def workflow():
+        seen.append(get(Steps()))
+        bool(seen[-1])
+
+    outcome = run_task(task(workflow).job(), steps=outcomes)
+    return seen[-1] if outcome.state == "completed" else {"bad_step": REFUSED}[outcome.reason]
+
+
+def as_step(value, annotation):
+    return in_workflow(lambda steps: steps.run("step", annotate(lambda: value, "return", annotation)))
+
+
+def as_signal(value, annotation):
+    return in_workflow(lambda steps: steps.wait_for("it", *([] if annotation is MISSING else [annotation])), it=value)
+
+
+PLAIN = [("text", str), (7, int), (2**70, int), (1.5, float), (True, bool), (None, None), (Size.SMALL, Size)]
+OTHERS = [
+    (PRICE, Decimal),
+    (DAY, date),
+    (datetime(2030, 1, 2, 3, tzinfo=UTC), datetime),
+    (time(3, 4), time),
+    (timedelta(days=-1, seconds=5), timedelta),
+    (ID, UUID),
+    (Colour.RED, Colour),
+    (PurePosixPath("/a"), PurePosixPath),
+    ({1, 2}, set[int]),
+    ({7: "ada"}, dict[int, str]),
+    (Point(1, 2), Point),
+    (Customer(name="Ada", since=DAY), Customer),
+    (Parcel(DAY), Parcel),
+]
+WAYS = pytest.mark.parametrize("send", [as_argument, as_result, as_step, as_signal])
+
+
+def draw(chance, depth):
+    """Returns a value, its exact annotation, and whether it is plain JSON."""
+    if not depth:
+        is_plain = chance.random() < 0.5
+        return *chance.choice(PLAIN if is_plain else OTHERS), is_plain
+    value, annotation, is_plain = draw(chance, depth - 1)
+    other, other_annotation, is_other_plain = draw(chance, depth - 1)
+    pair = TypedDict("pair", {"a": annotation, "b": other_annotation})  # noqa: UP013
+    return chance.choice(
+        [
+            ([value, value], list[annotation], is_plain),
+            ({"key": value}, dict[str, annotation], is_plain),
+            ({"a": value, "b": other}, pair, is_plain and is_other_plain),
+            (Box(value), Box[annotation], False),
+        ]
+    )
+
+
+def check(send, value, exact, is_plain):
+    in_dict = {"key": value}
+    assert send(value, exact) == value
+    assert send(value, MISSING) == (value if is_plain else REFUSED)
+    assert send(in_dict, dict) == (in_dict if is_plain else REFUSED)
+    if is_plain or send is as_argument:
+        assert send(value, Any) == (value if is_plain else REFUSED)
+    else:
+        assert type(send(value, Any)) in (str, list, dict)
+
+
+@WAYS
+def test_ordinary_value_arrives_equal_or_is_refused(send):
+    for value, exact in PLAIN + OTHERS:
+        check(send, value, exact, (value, exact) in PLAIN)
+
+
+@WAYS
+@pytest.mark.parametrize("count", [10, pytest.param(2000, marks=pytest.mark.soak)])
+def test_nested_value_arrives_equal_or_is_refused(send, count, chance):
+    for _ in range(count):
+        check(send, *draw(chance, chance.randint(1, 3)))
+
+
+class Order(TypedDict):
+    id: str
+    extra: NotRequired[dict]
+
+
+@WAYS
+@pytest.mark.parametrize(
+    ("value", "annotation", "expected"),
+    [
+        ([(1, 2)], MISSING, [[1, 2]]),
+        (OrderedDict(a=Size.SMALL), MISSING, {"a": "small"}),
+        ({"id": ID, "extra": {"a": 1}, "new": DAY}, Order, {"id": str(ID), "extra": {"a": 1}}),
+        ({7}, list, [7]),
+        ({7: 1}, dict[str, int], {"7": 1}),
+        (Box(1), dict, {"content": 1}),
+        (["2030-01-02"], list[date], [DAY]),
+    ],
+)
+def test_value_that_changes_as_the_manual_says_arrives(send, value, annotation, expected):
+    assert send(value, annotation) == expected
+
+
+@attrs.define
+class Bag:
+    items: list
+
+
+class Event(BaseModel):
+    model_config = ConfigDict(extra="allow")
+    data: dict = {}
+
+
+@dataclass
+class Tree:
+    children: "list[Tree]"
+    notes: list = field(default_factory=list)
+
+
+Pair = namedtuple("Pair", "first second")
+
+
+@WAYS
+@pytest.mark.parametrize(
+    ("value", "annotation"),
+    [
+        ({"id": "a", "extra": {"day": DAY}}, Order),
+        ([1, "a", DAY], list),
+        ({ID}, set),
+        ((ID, {"day": DAY}), tuple[str, dict]),
+        ({1: [DAY]}, dict[int, list] | None),
+        ([DAY], Annotated[NewType("Days", list), "days"]),
+        (Box([DAY]), Box[list]),
+        (Box(DAY), dict),
+        (Bag([DAY]), Bag),
+        (Event(data={"day": DAY}), Event),
+        (RootModel[list]([DAY]), RootModel[list]),
+        (Tree([Tree([], [DAY])]), Tree),
+        (Pair(1, DAY), Pair),
+        (b"123", MISSING),
+    ],
+)
+def test_value_in_an_untyped_place_of_an_annotation_is_refused(send, value, annotation):
+    assert send(value, annotation) is REFUSED
+
+
+@dataclass
+class Cents:
+    amount: int
+
+    def __post_init__(self):
+        self.amount *= 100
+
+
+@WAYS
+def test_class_that_would_convert_twice_is_refused(send):
+    assert send(Cents(5), Cents) is REFUSED
+    assert send({"amount": 5}, Cents).amount == 500
+
+
+@pytest.mark.parametrize(
+    ("value", "annotation", "message"),
+    [
+        (
+            PRICE,
+            MISSING,
+            "value: would change in task 'takes': Decimal arrives as str. Annotate it as `value: Decimal`",
+        ),
+        (
+            [ID, ID],
+            list,
+            "value[0]: would change in task 'takes': UUID arrives as str. Annotate it as `value: list[UUID]`",
+        ),
+        (
+            {7: "a"},
+            dict,
+            "a key of value: would change in task 'takes': int arrives as str. Annotate it as `value: dict[int, str]`",
+        ),
+        (
+            {"id": 1, "paid": DAY},
+            dict[str, Any],
+            "value.paid: would change in task 'takes': date arrives as str. Name the type date for `paid`",
+        ),
+        (Event(day=DAY), Event, "value.day: would change"),
+        (Box(DAY), Box, "value.content: would change"),
+    ],
+)
+def test_refusal_of_an_argument_names_the_place_and_the_annotation(value, annotation, message):
+    with pytest.raises(BadInput) as refusal:
+        taking(annotation).job(value)
+
+    assert str(refusal.value).startswith(message)
+
+
+def test_every_way_to_give_arguments_refuses_one_that_would_change():
+    @task
+    def spread(*days, **named): ...
+
+    @task
+    def with_context(ctx, day=DAY):
+        return day
+
+    for create in (
+        lambda: spread.job(1, DAY),
+        lambda: spread.job(day=DAY),
+        lambda: with_context.job(DAY),
+        lambda: run_task(with_context, DAY),
+        lambda: run_task(spread, {"day": DAY}),
+    ):
+        with pytest.raises(BadInput, match="date arrives as str"):
+            create()
+    assert run_task(with_context.job()).result == run_task(with_context).result == DAY
+
+
+@pytest.mark.parametrize("kind", [Retry, Continue])
+def test_new_payload_that_would_change_makes_the_job_dead(kind):
+    @task
+    def crawl(since=None):
+        if kind is Retry:
+            raise Retry(payload={"since": DAY})
+        return Continue(payload={"since": DAY})
+
+    result = run_task(crawl.job())
+
+    assert (result.reason, "Annotate it as `since: date`" in result.error.message) == ("bad_payload", True)
+
+
+class Duration(timedelta):
+    """Like that of pendulum, it gives `seconds` a sign."""
+
+    seconds = -5
+
+
+@WAYS
+@pytest.mark.parametrize(
+    ("value", "plain"),
+    [
+        (Duration(seconds=-5), timedelta(seconds=-5)),
+        (type("Time", (time,), {})(3, 4, tzinfo=UTC), time(3, 4, tzinfo=UTC)),
+        (type("Money", (Decimal,), {})("9.99"), PRICE),
+        (type("Blob", (bytes,), {})(b"\xff"), b"\xff"),
+    ],
+)
+def test_subclass_of_a_plain_value_arrives_as_the_plain_value(send, value, plain):
+    [received] = send([value], list[type(plain)])
+
+    assert (type(received), received) == (type(plain), plain)

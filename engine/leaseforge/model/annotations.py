@@ -16,6 +16,7 @@ Path = Sequence[str | int | None]
 """The names and indexes that lead to a part of a value. None stands for a key of a dictionary."""
 MISSING: Final[Any] = inspect.Parameter.empty
 """No annotation. The items of a bare `dict` or `list` have none either."""
+BINARY_TYPES = (bytes, bytearray, memoryview)
 _ITEMS = object()
 _WRAPPERS = (Annotated, Final, Required, NotRequired)
 
@@ -38,6 +39,11 @@ class Annotation:
         """True if decoding runs code of a class, which may change the value."""
         hooks = ("model_validate_json", "__post_init__", "__attrs_attrs__")
         return any(hasattr(each, hook) for each in self._all_types for hook in hooks)
+
+    @cached_property
+    def has_binary_part(self) -> bool:
+        """True if the annotation names `bytes` or the like, at any depth."""
+        return any(each in BINARY_TYPES for each in self._all_types)
 
     def is_untyped_at(self, path: Path) -> bool:
         """Returns whether the part at this path arrives as plain JSON, although no annotation asks for that."""
@@ -96,7 +102,7 @@ def _members(annotation: Any) -> list[Any]:
 def _read_parts(annotation: Any) -> dict[object, Any]:
     """Returns the annotations of the fields, items and keys of a type."""
     cls, arguments = get_origin(annotation) or annotation, get_args(annotation)
-    if not isinstance(cls, type) or issubclass(cls, str | bytes | bytearray | memoryview | msgspec.Raw):
+    if not isinstance(cls, type) or issubclass(cls, (str, *BINARY_TYPES, msgspec.Raw)):
         return {}
     with suppress(NameError, TypeError):  # Pydantic resolves names that this module cannot
         if fields := _read_fields(cls):

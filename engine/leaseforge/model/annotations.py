@@ -5,7 +5,7 @@ from collections.abc import Collection, Hashable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import is_dataclass
 from functools import cached_property
-from types import UnionType
+from types import NoneType, UnionType
 from typing import Annotated, Any, Final, NotRequired, Required, TypeVar, Union, get_args, get_origin, get_type_hints
 
 import msgspec
@@ -47,13 +47,21 @@ class Annotation:
 
     def is_untyped_at(self, path: Path) -> bool:
         """Returns whether the part at this path arrives as plain JSON, although no annotation asks for that."""
+        return any(map(self._is_untyped, self._types_at(path)))
+
+    def is_in_union_at(self, path: Path, cls: type) -> bool:
+        """Returns whether the part at this path may have this class or another one. None does not count."""
+        types = [each for each in self._types_at(path) if each not in (None, NoneType) and not is_root_model(each)]
+        return cls in types and len(types) > 1
+
+    def _types_at(self, path: Path) -> list[Any]:
         types = _members(self._root)
         for key in path:
             if any(map(self._is_untyped, types)):
                 break
             found = (parts.get(key, parts.get(_ITEMS)) for parts in map(self._parts_of, types))
             types = [member for annotation in found for member in _members(annotation)]
-        return any(map(self._is_untyped, types))
+        return types
 
     def _is_untyped(self, member: Any) -> bool:
         return any(member is each for each in self._untyped)

@@ -214,6 +214,7 @@ Pair = namedtuple("Pair", "first second")
         (Tree([Tree([], [DAY])]), Tree),
         (Pair(1, DAY), Pair),
         (b"123", MISSING),
+        ({1: "new", "1": "old"}, dict),
     ],
 )
 def test_value_in_an_untyped_place_of_an_annotation_is_refused(send, value, annotation):
@@ -266,6 +267,30 @@ def test_refusal_of_an_argument_names_the_place_and_the_annotation(value, annota
         taking(annotation).job(value)
 
     assert str(refusal.value).startswith(message)
+
+
+class Supplier(Customer):
+    pass
+
+
+class Contact(BaseModel):
+    who: Customer | Supplier | None = None
+    credit: str | Decimal | int = 0
+
+
+def test_argument_that_would_arrive_as_another_member_of_its_union_is_refused():
+    kept = Contact(who=Customer(name="Ada", since=DAY), credit="none")
+
+    assert as_argument(kept, Contact) == kept
+    with pytest.raises(BadInput, match=r"value\.who: .* Supplier arrives as Customer, which its union also names"):
+        taking(Contact).job(Contact(who=Supplier(name="Ada", since=DAY)))
+    with pytest.raises(BadInput, match=r"value\[0\]\.credit: .* Decimal arrives as str"):
+        taking(list[Contact]).job([Contact(credit=PRICE)])
+
+
+def test_boolean_key_is_refused_with_its_reason():
+    with pytest.raises(BadInput, match="bool is not supported as a key"):
+        taking(MISSING).job({True: 1})
 
 
 def test_every_way_to_give_arguments_refuses_one_that_would_change():

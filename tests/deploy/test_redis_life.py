@@ -27,7 +27,7 @@ OLD = "a3c1c647"
 # A text that identifies each procedure's block in the documentation.
 PROCEDURES = {
     Compose: {
-        "back up": "> redis-backup.tar.gz",
+        "back up": "./back-up",
         "restore": "< redis-backup.tar.gz",
         "fix": "redis-before-fix.tar.gz",
         "keep latest": "KEEP_LATEST=1 docker",

@@ -34,6 +34,7 @@ _OF_QUEUES = (
     "lost:",
     "crashed",
     "poison:",
+    "purge:",
     "index:",
     "schedule:",
     "runs:",
@@ -41,7 +42,7 @@ _OF_QUEUES = (
     "held:",
     "slots:",
 )
-_MORTAL = ("stats:", "idem:", "unique:", "claim:", "lost:", "crashed", "poison:")
+_MORTAL = ("stats:", "idem:", "unique:", "claim:", "lost:", "crashed", "poison:", "purge:")
 """Keys that must go by themselves, whatever happens to who made them."""
 _OF_SYSTEM = (
     "schema",

@@ -112,7 +112,7 @@ class Comparison(WorkerComparison):
                 expected = model.recover(limit, MAX_RECOVERIES, base_ms, 2 * GRID_MS)
                 assert (lost[0], lost[1], bool(lost[2])) == expected
             case "trim":
-                bounds = (GRID_MS, 300_000, action.number, 600_000, action.number)
+                bounds = (GRID_MS, 300_000, action.number)
                 removed, full = self._store.run(script_call("trim", queue, limit, *bounds, 0))
                 assert (removed, bool(full)) == model.trim(limit, *bounds)
         self._compare()
@@ -134,7 +134,7 @@ class Comparison(WorkerComparison):
             recent_ms=GRID_MS,
         )
         reply = self._store.run(call)
-        names = ("trim_limit", "recent_ms", "age_ms", "keep", "dead_age_ms", "dead_keep")
+        names = ("trim_limit", "recent_ms", "age_ms", "keep")
         bounds = [int(value) for name, value in call.args if name in names]
         expected = self._models[queue].sweep(limit, MAX_RECOVERIES, *BACKOFF, bounds)
         answered = queue_model.Sweep(

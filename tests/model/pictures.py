@@ -267,6 +267,8 @@ class _Reader:
                 self._picture.claims[rest] = (number, leases, at)
             case "lost" | "crashed" | "poison":
                 pass  # the histories of the jobs say the same
+            case "purge":
+                pass  # the answer of a repeated purge says the same
             case _:
                 raise AssertionError(f"a key of no known kind: {kind}:{rest}")
 

@@ -73,13 +73,11 @@ class QueueModel(AttemptModel):
         self.swept_at = now
         return self.recover_from is None or now >= self.recover_from
 
-    def trim(
-        self, limit: int, recent_ms: int, age_ms: int, keep: int, dead_age_ms: int, dead_keep: int
-    ) -> tuple[int, bool]:
+    def trim(self, limit: int, recent_ms: int, age_ms: int, keep: int) -> tuple[int, bool]:
         """Ended jobs beyond their age or number go: how many, and whether the limit was reached."""
         left = limit
         for state in ("completed", "cancelled", "dead"):
-            age, most = (dead_age_ms, dead_keep) if state == "dead" else (age_ms, keep)
+            age, most = (2**50, 2**50) if state == "dead" else (age_ms, keep)
             prefix = "dead_" if state == "dead" else ""
             age, most = int(self.limits.get(f"{prefix}keep_ms", age)), int(self.limits.get(f"{prefix}keep", most))
             ended = sorted((self.places[job_id], job_id) for job_id, job in self.jobs.items() if job.state == state)
@@ -330,7 +328,7 @@ class QueueModel(AttemptModel):
         return "ok", job.state
 
     def purge(self, sequence: int, as_of: int) -> int:
-        """Removes the ready jobs that were there when an operator looked."""
+        """Removes the ready jobs that were there when an operator looked. For an hour, a repeat counts them too."""
         doomed = [job_id for job_id in self.ready() if self.jobs[job_id].seq <= sequence]
         doomed = [job_id for job_id in doomed if (self.jobs[job_id].ready_at or 0) <= as_of]
         doomed = [job_id for job_id in doomed if (at := self.jobs[job_id].restored_at) is None or at <= as_of]
@@ -339,4 +337,8 @@ class QueueModel(AttemptModel):
             if self.is_memory_high:
                 self._forget(job_id)
             self._count("purged")
-        return len(doomed)
+        total, ends = self.purges.get((sequence, as_of), (0, 0))
+        total = len(doomed) + (0 if self._later_than(ends) else total)
+        if doomed:
+            self.purges[sequence, as_of] = (total, self.now + 3_600_000)
+        return total

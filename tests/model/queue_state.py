@@ -56,6 +56,7 @@ class QueueState:
     unique: dict[str, tuple[str, int]] = field(default_factory=dict)
     idem: dict[str, tuple[str, str, int]] = field(default_factory=dict)
     claims: dict[str, tuple[int, tuple[tuple[str, str], ...], int]] = field(default_factory=dict)
+    purges: dict[tuple[int, int], tuple[int, int]] = field(default_factory=dict)
     outbox: dict[str, tuple[bytes, ...]] = field(default_factory=dict)
     buckets: dict[int, dict[str, int]] = field(default_factory=dict)
     coarse: dict[str, int] = field(default_factory=dict)

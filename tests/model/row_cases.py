@@ -16,7 +16,7 @@ from leaseforge.core.transitions.job_actions import (
     restore_job,
     retry_job,
 )
-from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
 from leaseforge.core.transitions.worker import Outcome, Settlement, progress_call, renew_call
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import InvalidTransition, JobNotFound
@@ -210,13 +210,14 @@ class RowCase:
                 return str(recovered)
             case Event.TRIM:
                 line.age(self._row.source, [self.job_id], 90_000_000 if self._row.source is State.DELETED else 120_000)
-                removed, _ = line.run(script_call("trim", line.name, 200, 10_000, 60_000, 100, 60_000, 100, 0))
+                line.run(configure_queue(line.name, {"dead_keep_ms": 60_000}))
+                removed, _ = line.run(script_call("trim", line.name, 200, 10_000, 60_000, 100, 0))
                 return str(removed)
             case Event.PURGE:
                 shown = line.run(script_call("purge", line.name, 1, line.now_ms(), "-inf", 0, "", "", 0))
                 return str(shown[0])
             case Event.PURGE_DEAD:
-                return str(line.run(script_call("purge_dead", line.name, line.now_ms() + 1, 200, "", "", 0, 0))[0])
+                return str(line.run(script_call("purge_dead", line.name, line.now_ms() + 1, 200, "", "", 0, 0))[2])
         return self._fire_operation(event)
 
     def _fire_settlement(self, outcome: Outcome) -> str:

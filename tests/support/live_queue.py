@@ -268,8 +268,6 @@ def trim_call(
     limit: int = limits.CHUNK,
     age_ms: int = limits.KEEP_ENDED_MS,
     keep: int = limits.KEEP_ENDED,
-    dead_age_ms: int = limits.KEEP_DEAD_MS,
-    dead_keep: int = limits.KEEP_DEAD,
 ) -> Call[tuple[int, bool]]:
     """Trim on its own, as tick runs it, with bounds a test can reach: how many went, and whether more may."""
     args = (
@@ -277,8 +275,6 @@ def trim_call(
         ("recent_ms", limits.KEEP_RECENT_MS),
         ("age_ms", age_ms),
         ("keep", keep),
-        ("dead_age_ms", dead_age_ms),
-        ("dead_keep", dead_keep),
         ("refused_bytes", 0),
     )
     return script_call("trim", queue, args, lambda raw: (raw[0], bool(raw[1])))

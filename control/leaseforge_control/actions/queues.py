@@ -96,7 +96,7 @@ async def purge_dead_jobs(
     removed = restorable = 0
     context.note(queue=queue, removed=removed)
     for info in infos:
-        if info.counts[JobState.DEAD]:
+        if info.counts[JobState.DEAD] or (before_ms and info.totals.get("purged")):  # a repeat may find none left
             # A time in the future would also delete jobs that die during the purge, which might then never end.
             now_ms = info.as_of_ms + 1
             until_ms = now_ms if before_ms is None else min(now_ms, before_ms)

@@ -130,4 +130,4 @@ async def test_held_jobs_count_as_waiting_and_not_as_delayed(viewer, store, job_
 
 
 async def test_retention_does_not_break_between_number_and_unit(viewer, job_id):
-    assert '<span class="nowrap">for 90 d</span>' in (await viewer.get(PAGE)).text
+    assert '<span class="nowrap">for 1 d</span>' in (await viewer.get(PAGE)).text

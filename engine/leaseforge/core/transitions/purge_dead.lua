@@ -10,9 +10,9 @@
 -- ARGV[4] user      text the user who deletes, or empty
 -- ARGV[5] erase     int  1: keep nothing
 -- ARGV[6] skip      int  number of restored jobs that earlier calls have kept
--- returns number of jobs deleted, number of entries read, number of jobs restorable, number of restored jobs kept
+-- returns number of entries read, number of restored jobs kept, then of the whole purge: number deleted, number restorable
 -- flags allow-oom
--- uses queue, deletion
+-- uses queue, deletion, purge_totals
 local function purge_dead(K, A)
   check_sets(K)
   local entries = redis.call('ZRANGE', K.dead, '-inf', '(' .. A[1], 'BYSCORE', 'LIMIT', A[6], A[2])
@@ -38,5 +38,5 @@ local function purge_dead(K, A)
   if purged > 0 then
     count('purged', purged)
   end
-  return { purged, #entries, restorable, kept }
+  return { #entries, kept, add_to_purge_totals(A[3], A[4], A[1], purged, restorable) }
 end

@@ -61,13 +61,21 @@ def resume_key_call(queue: str, key: str) -> Call[ResultCode]:
 
 
 @dataclass(frozen=True, slots=True)
+class Purged:
+    """The number of jobs a purge deleted, and how many of them can be restored. A repeated request continues both."""
+
+    removed: int
+    restorable: int
+
+
+@dataclass(frozen=True, slots=True)
 class PurgedChunk:
     """The number of removed jobs, and the position of the next chunk. `score` is '' after the last one."""
 
     removed: int
     score: str
     skip: int
-    restorable: int
+    total: Purged
 
 
 def purge_call(
@@ -84,7 +92,7 @@ def purge_call(
         "purge",
         queue,
         (("sequence", sequence), ("as_of_ms", as_of_ms), ("score", score), ("skip", skip), *options.args()),
-        lambda raw: PurgedChunk(raw[0], raw[1].decode(), raw[2], raw[3]),
+        lambda raw: PurgedChunk(raw[0], raw[1].decode(), raw[2], Purged(*raw[3:])),
     )
 
 
@@ -93,8 +101,8 @@ def purge_dead_call(
 ) -> Call[tuple[int, ...]]:
     """Deletes up to 200 jobs that died before `before_ms` (Redis time).
 
-    Returns the number of deleted jobs, of entries read, of restorable jobs, and of restored jobs that the next call
-    must `skip`. Some entries may belong to jobs that are not dead.
+    Returns the number of entries read, and of restored jobs that the next call must `skip`. Then follow the numbers of
+    `Purged`. Some entries may belong to jobs that are not dead.
     """
     return script_call(
         "purge_dead",
@@ -102,14 +110,6 @@ def purge_dead_call(
         (("before_ms", before_ms), ("limit", limits.CHUNK), *options.args(), ("skip", skip)),
         tuple,
     )
-
-
-@dataclass(frozen=True, slots=True)
-class Purged:
-    """The number of jobs a purge deleted, and how many of them can be restored."""
-
-    removed: int
-    restorable: int
 
 
 def check_pause_end(until_ms: int, now_ms: int) -> None:
@@ -163,28 +163,23 @@ def purge_queue(queue: str, *, sequence: int, as_of_ms: int, options: DeleteOpti
     Newer jobs stay. Safe to repeat.
     """
     check_queue_name(queue)
-    total = restorable = 0
     # Claims shift the entries while a pass runs, so it may miss some. Repeat until a pass finds none.
     while True:
-        purged = yield from _purge_pass(queue, sequence, as_of_ms, options)
-        total += purged.removed
-        restorable += purged.restorable
-        if not purged.removed:
-            return Purged(total, restorable)
+        removed, total = yield from _purge_pass(queue, sequence, as_of_ms, options)
+        if not removed:
+            return total
 
 
 def purge_dead_jobs(queue: str, *, before_ms: int, options: DeleteOptions = RESTORABLE) -> Plan[Purged]:
     """Deletes the jobs that died before `before_ms` (Redis time). Safe to repeat. Raises QueueNotFound."""
     yield from get_queue(queue)
-    total = restorable = skip = 0
+    skip = 0
     while True:
         call = purge_dead_call(queue, before_ms=before_ms, skip=skip, options=options)
-        removed, entries, new_restorable, kept = yield from replicated(call)
+        entries, kept, removed, restorable = yield from replicated(call)
         skip += kept
-        restorable += new_restorable
-        total += removed
         if entries < limits.CHUNK:
-            return Purged(total, restorable)
+            return Purged(removed, restorable)
 
 
 def configure_queue(queue: str, changes: Mapping[str, float | None]) -> Plan[ResultCode]:
@@ -220,15 +215,16 @@ def forgive_debt_call(queue: str, key: str = "") -> Call[ResultCode]:
     return script_call("forgive_debt", queue, (("key", key),), read_result_code)
 
 
-def _purge_pass(queue: str, sequence: int, as_of_ms: int, options: DeleteOptions) -> Plan[Purged]:
-    removed, restorable, score, skip = 0, 0, "-inf", 0
-    while score:
+def _purge_pass(queue: str, sequence: int, as_of_ms: int, options: DeleteOptions) -> Plan[tuple[int, Purged]]:
+    """Returns the number of jobs that this pass has removed, and the counts of the whole purge."""
+    removed, score, skip = 0, "-inf", 0
+    while True:
         call = purge_call(queue, sequence=sequence, as_of_ms=as_of_ms, score=score, skip=skip, options=options)
         chunk = yield from replicated(call)
-        restorable += chunk.restorable
         removed += chunk.removed
         score, skip = chunk.score, chunk.skip
-    return Purged(removed, restorable)
+        if not score:
+            return removed, chunk.total
 
 
 def _check_found(queue: str, result: ResultCode) -> ResultCode:

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 import pytest
 
 from leaseforge.core.queries.queues import QueueInfo, get_queue
-from leaseforge.core.transitions.job_actions import cancel_job, requeue_job, retry_job
-from leaseforge.core.transitions.queue_actions import purge_call, purge_queue, resume_call
+from leaseforge.core.transitions.job_actions import DeleteOptions, cancel_job, requeue_job, retry_job
+from leaseforge.core.transitions.queue_actions import Purged, purge_call, purge_queue, resume_call
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import BadInput
@@ -106,7 +106,7 @@ def test_a_purge_repeated_removes_nothing_more(live_queue: LiveQueue) -> None:
     live_queue.add()
 
     with live_queue.unchanged():
-        assert purge(live_queue, info) == 0
+        assert purge(live_queue, info) == 3
 
 
 @pytest.mark.slow
@@ -240,3 +240,17 @@ def test_job_that_is_requeued_after_its_new_turn_is_newer(live_queue: LiveQueue)
 
     assert purge(live_queue, info) == 1
     assert live_queue.state(second) == "ready"
+
+
+def test_a_repeated_purge_also_counts_the_jobs_of_the_request_that_broke_off(live_queue):
+    for _ in range(250):
+        live_queue.add()
+    info = live_queue.run(get_queue(live_queue.name))
+    request = {"sequence": info.sequence, "as_of_ms": info.as_of_ms, "options": DeleteOptions("cleanup")}
+    assert live_queue.run(purge_call(live_queue.name, **request)).removed == 200
+
+    assert live_queue.run(purge_queue(live_queue.name, **request)) == Purged(250, 250)
+
+    live_queue.add()
+    later = request | {"sequence": info.sequence + 1, "as_of_ms": live_queue.now_ms()}
+    assert live_queue.run(purge_queue(live_queue.name, **later)) == Purged(1, 1)

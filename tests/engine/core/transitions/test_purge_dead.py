@@ -46,7 +46,8 @@ def test_dead_jobs_are_deleted_and_no_others(live_queue: LiveQueue) -> None:
     assert live_queue.count("purged") == 4
     assert (live_queue.state(completed), live_queue.state(ready)) == (JobState.COMPLETED, JobState.READY)
     assert len(live_queue.snapshot().job_ids("deleted")) == 4
-    assert purge(live_queue) == 0
+    with live_queue.unchanged():
+        assert purge(live_queue) == 4  # a repeat reports the same jobs
 
 
 def test_a_job_that_died_after_the_moment_stays(live_queue: LiveQueue) -> None:

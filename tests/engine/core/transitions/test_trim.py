@@ -4,6 +4,7 @@ import pytest
 
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.job_actions import DeleteOptions, delete_job, requeue_job, restore_job
+from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.model import limits
 from leaseforge.model.errors import JobNotFound
@@ -46,7 +47,6 @@ def test_a_job_past_its_retention_is_removed_completely(live_queue: LiveQueue) -
     [
         (Outcome.COMPLETE, "completed", limits.KEEP_ENDED_MS),
         (Outcome.CANCELLED, "cancelled", limits.KEEP_ENDED_MS),
-        (Outcome.FAIL, "dead", limits.KEEP_DEAD_MS),
     ],
 )
 def test_each_state_has_its_own_age(live_queue: LiveQueue, outcome: Outcome, state: str, age_ms: int) -> None:
@@ -55,6 +55,15 @@ def test_each_state_has_its_own_age(live_queue: LiveQueue, outcome: Outcome, sta
     live_queue.age(state, [job_id], age_ms - 60_000)
     assert live_queue.sweep().trimmed == 0
     live_queue.age(state, [job_id], age_ms + 1000)
+    assert live_queue.sweep().trimmed == 1
+
+
+def test_a_dead_job_stays_until_its_queue_gets_a_limit(live_queue):
+    [job_id] = ended(live_queue, 1, Outcome.FAIL)
+    live_queue.age("dead", [job_id], 3000 * DAY_MS)
+
+    assert live_queue.sweep().trimmed == 0
+    live_queue.run(configure_queue(live_queue.name, {"dead_keep_ms": 90 * DAY_MS}))
     assert live_queue.sweep().trimmed == 1
 
 
@@ -116,7 +125,9 @@ def test_dead_jobs_are_counted_apart(live_queue: LiveQueue) -> None:
     live_queue.age("completed", completed, 120_000)
     live_queue.age("dead", dead, 120_000)
 
-    assert live_queue.run(trim_call(live_queue.name, dead_keep=1))[0] == 1
+    live_queue.run(configure_queue(live_queue.name, {"dead_keep": 1}))
+
+    assert live_queue.run(trim_call(live_queue.name))[0] == 1
 
     info = live_queue.run(get_queue(live_queue.name))
     assert (info.counts["completed"], info.counts["dead"]) == (2, 1)  # type: ignore[index]  # StrEnum keys are strings

@@ -29,7 +29,7 @@ class AssignRequest(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class IncidentResponse(Struct, frozen=True):
-    """An incident. If it returns after closing, it has the same `key` and a new `id`.
+    """An incident. If it worsens or returns, it has the same `key` and a new `id`.
 
     `subject` is the job type, schedule or Redis server. `cleared_at` is set while the cause is gone.
     """

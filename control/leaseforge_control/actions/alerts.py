@@ -39,7 +39,9 @@ async def save_rule(
             return replace(current, filter=filter)
         if not url:
             raise BadInput([FieldProblem("url", "is required for a new rule")])
-        return AlertRule(name, service, sender.encrypt(url), filter)
+        rule = AlertRule(name, service, sender.encrypt(url), filter)
+        # The new URL may repair the rule, so it gets the alerts that wait.
+        return replace(rule, unsent=current.unsent, dropped=current.dropped) if current else rule
 
     rule = await context.store.run(change_rule(name, change))
     context.note(name=name, service=rule.service, url_given=bool(url))
@@ -64,8 +66,11 @@ async def send_test(context: ActionContext, sender: AlertSender, name: str) -> s
         sent_at = datetime.now(UTC)
     except DestinationError as failure:
         error = str(failure)
-    await context.store.run(
-        change_rule(name, lambda current: current and replace(current, error=error, sent_at=sent_at, retry_at=None))
-    )
+
+    def tested(current: AlertRule | None) -> AlertRule | None:
+        failures = current.failures if current and error else 0
+        return current and replace(current, error=error, sent_at=sent_at, retry_at=None, failures=failures)
+
+    await context.store.run(change_rule(name, tested))
     context.note(delivered=error is None)
     return error

@@ -64,6 +64,7 @@ def describe_restart(loss: RestartLoss, signals: Signals) -> Incident:
         SEE_SYSTEM,
         is_critical=True,
         since=loss.at,
+        events=(loss.at.isoformat(),),
     )
 
 

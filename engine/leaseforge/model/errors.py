@@ -165,7 +165,9 @@ class IncidentNotFound(LeaseforgeError):
     """No open incident has this id."""
 
     def __init__(self, incident_id: str) -> None:
-        super().__init__(f"no open incident has the id {incident_id!r}; it may have closed")
+        super().__init__(
+            f"no open incident has the id {incident_id!r}; it may have closed, or got a new id because it got worse"
+        )
 
 
 class WorkerNotFound(LeaseforgeError):

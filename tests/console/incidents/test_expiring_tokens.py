@@ -8,7 +8,8 @@ from leaseforge_auth import keys
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.tokens.api_tokens import ApiTokens, TokenKind
-from leaseforge_control.alerts.model import AlertFilter, AlertRule, find_due_messages
+from leaseforge_control.alerts.messages import find_due_messages
+from leaseforge_control.alerts.model import AlertFilter, AlertRule
 from leaseforge_control.incidents.store import list_open
 from tests.api.support import evaluate_incidents
 from tests.console.browsing import words

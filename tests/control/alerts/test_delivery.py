@@ -15,13 +15,15 @@ from leaseforge.model.errors import BadInput
 from leaseforge.store.async_store import Store
 from leaseforge_api.settings import ServerSettings
 from leaseforge_control.alerts.destinations import DestinationError
-from leaseforge_control.alerts.model import AlertFilter, AlertRule, Message, QuietHours, find_due_messages
+from leaseforge_control.alerts.messages import find_due_messages
+from leaseforge_control.alerts.model import AlertFilter, AlertRule, Message, QuietHours
 from leaseforge_control.alerts.sender import AlertSender
 from leaseforge_control.alerts.store import change_rule, get_rule
 from leaseforge_control.background.alert_dispatcher import dispatch_alerts
+from leaseforge_control.incidents.lifecycle import CLOSE_AFTER
 from leaseforge_control.incidents.model import Incident, IncidentRecord, Signals
 from leaseforge_control.incidents.rules import SEE_WORKERS, find_incidents
-from leaseforge_control.incidents.store import CLOSE_AFTER, sync_incidents
+from leaseforge_control.incidents.store import sync_incidents
 from tests.api.conftest import SECRET
 from tests.console.sample import snapshot
 from tests.support.webhook import Webhook, serve_webhook

@@ -5,7 +5,8 @@ from datetime import UTC, datetime
 import pytest
 
 from leaseforge.features.statistics.history import TypeStatistics
-from leaseforge_control.alerts.model import AlertFilter, AlertRule, find_due_messages
+from leaseforge_control.alerts.messages import find_due_messages
+from leaseforge_control.alerts.model import AlertFilter, AlertRule
 from leaseforge_control.incidents.expiry import check_expiry
 from leaseforge_control.incidents.model import Expired, Incident, Signals
 from leaseforge_control.incidents.rules import SEE_WORKERS

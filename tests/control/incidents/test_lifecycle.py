@@ -54,13 +54,14 @@ async def test_competing_servers_open_and_close_an_incident_once(store: Store) -
 
 async def test_returning_cause_restarts_the_five_minutes(store: Store) -> None:
     [opened] = await sync(store, 0, INCIDENT)
-    for after_s, found in ((10, []), (200, [INCIDENT]), (210, []), (490, [])):
-        assert await sync(store, after_s, *found) == []
+    await sync(store, 10)
+    [returned] = await sync(store, 200, INCIDENT)
+    assert [await sync(store, after_s) for after_s in (210, 490)] == [[], []]
 
     [closed] = await sync(store, 510)
     [again] = await sync(store, 520, INCIDENT)
 
-    assert opened.id == closed.id != again.id
+    assert f"{opened.id}-2" == returned.id == closed.id != again.id
 
 
 async def test_timed_mute_keeps_an_incident_open(store: Store) -> None:

@@ -15,7 +15,8 @@ from leaseforge.features.statistics.releases import Release, record_releases
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
-from leaseforge_control.alerts.model import AlertFilter, AlertRule, find_due_messages
+from leaseforge_control.alerts.messages import find_due_messages
+from leaseforge_control.alerts.model import AlertFilter, AlertRule
 from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.incidents.store import list_open
 from leaseforge_control.live.snapshot_cache import read_snapshot

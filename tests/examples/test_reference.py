@@ -61,7 +61,14 @@ def test_step_rules(client, capsys):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("later_list", "expected"),
-    [("CAB", "CAB"), ("AB", "bad_step"), ("ABCD", "bad_step"), ("BAD", "bad_step"), ("abc", "ABC"), ("ADC", "ABC")],
+    [
+        ("CAB", "CAB"),
+        ("AB", "bad_step"),
+        ("ABCD", "bad_step"),
+        ("BAD", "bad_step"),
+        ("DEF", "bad_step"),
+        ("ADC", "bad_step"),
+    ],
 )
 def test_table_of_changed_lists(client, later_list, expected):
     lists = iter(["ABC", later_list])

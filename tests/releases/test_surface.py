@@ -6,6 +6,7 @@ from tests.releases.dumps import FOLDER, LATEST
 from tests.releases.surface import read_surface
 
 REMOVED: set[str] = {
+    "log events: step_not_awaited",
     "log events: step_value_changed",
     "python: leaseforge.Continue is Retry",
     "python: leaseforge.Continue.counts",

@@ -53,7 +53,7 @@ def inside_a_task(create):
 
 
 def children(job, earlier=()):
-    return open_wait("pay", [job], 60, PARENT, earlier, is_call=True).wait.children
+    return open_wait("pay", [job], 60, PARENT, earlier, "code", is_call=True).wait.children
 
 
 @pytest.mark.parametrize(

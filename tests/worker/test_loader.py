@@ -96,10 +96,8 @@ def test_tasks_in_classes_are_found(write: Write, tmp_path: Path) -> None:
 def test_a_task_in_a_class_does_not_take_the_name_of_another(write: Write, tmp_path: Path) -> None:
     write("author_clash.py", IN_CLASSES + "@task\ndef send(): ...\n")
 
-    with pytest.warns(UserWarning, match=r"Mail\.send is not loaded: another task is named 'send'"):
-        tasks = load_tasks(["author_clash"], folder=tmp_path)
-
-    assert [task.source for task in tasks] == ["author_clash.send", "author_clash.Mail.Inner.fetch"]
+    with pytest.raises(LoadError, match=r"two tasks are named 'send': author_clash\.send and author_clash\.Mail\.send"):
+        load_tasks(["author_clash"], folder=tmp_path)
 
 
 def test_the_given_folder_comes_first(write: Write, tmp_path: Path) -> None:
@@ -288,21 +286,34 @@ def test_task_below_another_decorator_causes_a_warning(write: Write, tmp_path: P
     assert len(caught) == 1
 
 
-@pytest.mark.parametrize(("options", "warnings"), [("", 1), ("queue='other'", 0)])
-def test_imported_task_whose_jobs_another_one_would_run_warns(write, tmp_path, caplog, options, warnings):
-    write("author_billing.py", f"from leaseforge import task\n@task({options})\ndef remind(): ...\n")
-    write("author_mail.py", "import author_billing\nfrom leaseforge import task\n@task\ndef remind(): ...\n")
+REMIND = "from leaseforge import task\n@task({})\ndef remind(): ...\n"
 
-    load_tasks(["author_mail"], folder=tmp_path)
 
-    advice = "runs the jobs of author_billing.remind with author_mail.remind"
-    assert sum(advice in message for message in caplog.messages) == warnings
+def test_imported_task_whose_jobs_another_one_would_run_is_refused(write, tmp_path):
+    write("author_billing.py", REMIND.format(""))
+    write("author_mail.py", "import author_billing\n" + REMIND.format(""))
+
+    with pytest.raises(LoadError, match=r"run the jobs of author_billing\.remind with author_mail\.remind"):
+        load_tasks(["author_mail"], folder=tmp_path)
+
+
+@pytest.mark.parametrize("options", ["queue='other'", "name='billing.remind'"])
+def test_imported_task_with_another_queue_or_name_is_no_conflict(write, tmp_path, options):
+    write("author_billing.py", REMIND.format(options))
+    write("author_mail.py", "import author_billing\n" + REMIND.format(""))
+
+    assert load_tasks(["author_mail"], folder=tmp_path).names() == ("remind",)
 
 
 @pytest.mark.parametrize("name", [one.name for one in DEMO])
-def test_task_with_the_name_of_a_demo_task_does_not_warn(write, tmp_path, caplog, name):
+def test_task_may_have_the_name_of_a_demo_task(write, tmp_path, name):
     write("author_demo.py", f"from leaseforge import task\n@task\ndef {name}(): ...\n")
 
-    load_tasks(["author_demo"], folder=tmp_path)
+    assert load_tasks(["author_demo"], folder=tmp_path).names() == (name,)
 
-    assert "leaseforge_worker.demo" not in caplog.text
+
+def test_unique_key_that_names_an_argument_is_refused(write, tmp_path):
+    write("author_export.py", "from leaseforge import task\n@task(unique='shop')\ndef export(shop): ...\n")
+
+    with pytest.raises(LoadError, match="write unique=lambda shop: shop"):
+        load_tasks(["author_export"], folder=tmp_path)

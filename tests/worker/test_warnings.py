@@ -12,7 +12,18 @@ import pytest
 from structlog.testing import capture_logs
 
 import leaseforge
-from leaseforge import Client, Continue, PermanentFailure, Retry, Worker, carry, current_context, task
+from leaseforge import (
+    BadInput,
+    Client,
+    Continue,
+    PermanentFailure,
+    Retry,
+    TaskError,
+    Worker,
+    carry,
+    current_context,
+    task,
+)
 from leaseforge.client.default import redirect_to
 from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.model import carried, limits, mistakes
@@ -157,12 +168,15 @@ def test_signature_of_an_exception_has_only_its_keywords(cls):
 # A call that stores no job
 
 
-def test_call_of_a_task_with_options_warns_once_and_still_runs(caplog):
-    send = task(name="send")(lambda text: text)
+def test_call_of_a_task_with_options_raises_and_does_not_run():
+    sent = []
+    send = task(name="send")(lambda text: sent.append(text))
 
-    assert (send("x"), caplog.messages) == ("x", [])
-    assert [send.using(delay=60)("x") for _ in range(2)] == ["x", "x"]
-    assert [".enqueue(" in message for message in caplog.messages] == [True]
+    send("now")
+    with pytest.raises(TaskError, match=r"call its \.enqueue\("):
+        send.using(delay=60)("later")
+
+    assert sent == ["now"]
 
 
 # A wait that holds a slot
@@ -298,11 +312,7 @@ def export_row(ctx, row: Row): ...
 @pytest.mark.parametrize(
     ("function", "argument", "options", "advice"),
     [
-        (export, "acme", {"unique": "shop"}, "write unique=lambda shop: shop"),
-        (export, "acme", {"unique": "export:{shop}"}, "write unique=lambda shop: shop"),
-        (export, "acme", {"unique": "shop, day"}, "write unique=lambda shop: shop"),
         (export, "acme", {"key": "%(shop)s"}, "write key=lambda shop: shop"),
-        (export_order, Order("acme"), {"unique": "shop"}, "write unique=lambda order: order.shop"),
         (export_row, {"shop": "acme"}, {"key": "{shop}"}, "write key=lambda row: row['shop']"),
         (export, "acme", {"unique": "all shops", "key": "{billing}"}, None),
         (export, "shop", {"unique": lambda shop: shop, "key": lambda shop: shop}, None),
@@ -315,6 +325,23 @@ def test_producer_warns_once_of_a_constant_key_that_names_an_argument(caplog, fu
 
     assert len(keys) == 1
     assert [advice in message for message in caplog.messages] == [True] * bool(advice)
+
+
+@pytest.mark.parametrize(
+    ("function", "argument", "unique", "advice"),
+    [
+        (export, "acme", "shop", "write unique=lambda shop: shop"),
+        (export, "acme", "export:{shop}", "write unique=lambda shop: shop"),
+        (export, "acme", "shop, day", "write unique=lambda shop: shop"),
+        (export_order, Order("acme"), "shop", "write unique=lambda order: order.shop"),
+    ],
+)
+def test_each_job_with_a_unique_key_that_names_an_argument_is_refused(function, argument, unique, advice):
+    exports = task(unique=unique)(function)
+
+    for each in (exports.using(priority=1), exports, exports):
+        with pytest.raises(BadInput, match=advice):
+            each.job(argument)
 
 
 def notify(address, **extra): ...
@@ -330,17 +357,23 @@ def test_countdown_that_lands_in_kwargs_warns_once(caplog, function, arguments, 
 
 
 def test_worker_warns_of_a_constant_key_at_its_start(client, caplog):
-    Worker([task(unique="shop")(export)]).run_until_idle()
+    Worker([task(key="shop")(export)]).run_until_idle()
 
     assert ["one key for all jobs" in message for message in caplog.messages] == [True]
 
 
 @pytest.mark.parametrize(("key", "warnings"), [("export:{shop}", 1), ("shop", 0), ('{"shop": 1}', 0)])
-@pytest.mark.parametrize("option", ["key", "unique"])
-def test_key_of_one_job_warns_only_of_a_placeholder(caplog, option, key, warnings):
-    task(export).using(**{option: key}).job("acme")
+def test_key_of_one_job_warns_only_of_a_placeholder(caplog, key, warnings):
+    task(export).using(key=key).job("acme")
 
     assert ["f-string" in message for message in caplog.messages] == [True] * warnings
+
+
+def test_unique_key_of_one_job_is_refused_only_with_a_placeholder():
+    for key in ("shop", '{"shop": 1}'):
+        assert task(export).using(unique=key).job("acme").unique_key == key
+    with pytest.raises(BadInput, match="f-string"):
+        task(export).using(unique="export:{shop}").job("acme")
 
 
 # Carried values

@@ -21,6 +21,7 @@ class SaveStep(msgspec.Struct, frozen=True, tag=True):
     duration_ms: int = 0
     is_joint: bool = False
     changed_types: str = ""
+    digest: str = ""
 
 
 class RetryChildren(msgspec.Struct, frozen=True, tag=True):

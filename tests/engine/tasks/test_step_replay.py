@@ -293,11 +293,12 @@ def test_step_may_return_the_jobs_that_it_has_enqueued():
     ("later", "expected"),
     [
         ([3, 1, 2, 1], [30, 10, 20, 11]),
-        ([5, 6, 7, 8], [10, 20, 11, 30]),
+        ([5, 6, 7, 8], "has other jobs than it started"),
+        ([1, 9, 1, 3], "has other jobs than it started"),
         ([3, 1, 2, 9], "has other jobs than it started"),
         ([1, 1, 1, 3], "has other jobs than it started"),
     ],
-    ids=["reordered", "all payloads changed", "reordered and changed", "one job twice"],
+    ids=["reordered", "all items changed", "one replaced", "reordered and changed", "one job twice"],
 )
 def test_each_job_of_map_gets_the_result_of_its_own_child(later, expected):
     def body(steps):

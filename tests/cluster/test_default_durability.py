@@ -7,8 +7,8 @@ from contextlib import aclosing
 import msgspec
 import pytest
 
-from leaseforge import AsyncClient, Client, NewJob, ReplicasUnavailable, named_job
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge import AsyncClient, Client, NewJob, ReplicasUnavailable, StoreFull, named_job
+from leaseforge.core.transitions.enqueue import enqueue_job, preview_enqueue
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store import replicas
 from tests.cluster.replicated_redis import replicated_redis, wait_for_replicas
@@ -54,6 +54,27 @@ async def test_the_replica_has_each_accepted_job(redis, store, is_required):
     for count in (1, 2, 3):
         await enqueue(store)
         assert replica.client.zcard(READY) == count
+
+
+@pytest.mark.parametrize("durability", ["auto", "replicated"])
+async def test_the_check_before_a_commit_waits_for_no_replica(redis, store, durability):
+    redis.add_replica()
+
+    await store.run(preview_enqueue([named_job("echo", durability=durability)]))
+
+    assert (redis.count_calls("wait"), redis.primary.client.zcard(READY)) == (0, 0)
+
+
+async def test_the_check_before_a_commit_fails_if_redis_would_refuse_the_job(redis, store):
+    await enqueue(store)
+    redis.primary.client.config_set("maxmemory", 1)
+    with pytest.raises(StoreFull):
+        await store.run(preview_enqueue([named_job("echo")]))
+
+    redis.primary.client.config_set("maxmemory", 0)
+    redis.require_replica()
+    with pytest.raises(ReplicasUnavailable):
+        await store.run(preview_enqueue([named_job("echo")]))
 
 
 @pytest.mark.parametrize("state", ["absent", "syncing"])

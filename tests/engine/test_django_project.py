@@ -19,6 +19,8 @@ pytestmark = pytest.mark.slow
 
 DJANGO_TASKS = [f"shop.tasks.django_{kind}" for kind in ("def", "async", "isolated")]
 OWN_TASKS = [f"own_{kind}" for kind in ("def", "async", "to_thread", "isolated", "isolated_async")]
+CHECKS = [f"shop.{name}" for name in ("checks", "commit_checks", "step_checks", "continue_checks")]
+REPORTS = {"ENGINE": "django.db.backends.sqlite3", "NAME": "reports.sqlite3"}
 ROOT_HANDLER = {
     "version": 1,
     "disable_existing_loggers": False,
@@ -32,7 +34,7 @@ def manage(processes, redis_url, tmp_path):
     """Runs manage.py from another folder. Only the settings name Redis."""
     shutil.copytree(Path(__file__).with_name("django_project"), tmp_path / "src")
     backend = {"BACKEND": "leaseforge.django.Backend", "QUEUES": ["default", "declared"]}
-    tasks = {"default": {**backend, "OPTIONS": {"url": redis_url, "on_commit": True}}}
+    tasks = {"default": {**backend, "OPTIONS": {"url": redis_url}}}
 
     def start(*arguments, **settings):
         env = {
@@ -114,14 +116,23 @@ def test_worker_without_the_app_runs_djangos_tasks(manage, processes, client, re
 
 
 def test_projects_tests_see_their_rows_and_enqueue_on_commit(manage):
-    tests = manage("test", "shop.checks", "shop.step_checks", "shop.continue_checks")
+    tests = manage("test", *CHECKS)
 
     assert tests.wait(within_s=60) == 0, tests.output()
-    assert "Ran 29 tests" in tests.output()
+    assert "Ran 81 tests" in tests.output()
+
+
+def test_jobs_wait_for_the_commit_without_the_app(manage):
+    apps = ["django.contrib.auth", "django.contrib.contenttypes", "shop"]
+
+    tests = manage("test", "shop.commit_checks", "-k", "outermost_block", "-k", "rollback", INSTALLED_APPS=apps)
+
+    assert tests.wait(within_s=60) == 0, tests.output()
+    assert "Ran 6 tests" in tests.output()
 
 
 def test_the_same_tests_pass_on_postgres(manage, database):
-    tests = manage("test", "shop.checks", "shop.step_checks", "shop.continue_checks", DATABASES={"default": database})
+    tests = manage("test", *CHECKS, DATABASES={"default": database, "reports": REPORTS})
 
     assert tests.wait(within_s=60) == 0, tests.output()  # an open connection would keep the test database
 

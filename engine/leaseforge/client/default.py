@@ -5,19 +5,22 @@ import os
 import sys
 import threading
 import warnings
-from collections.abc import AsyncGenerator, Callable, Iterator
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import partial
-from typing import Protocol, TypeVar
+from functools import cache, partial
+from importlib import import_module
+from types import ModuleType
+from typing import TYPE_CHECKING, TypeVar
 from weakref import WeakKeyDictionary, WeakSet
 
-from leaseforge.client import eager_mode
+from leaseforge.client import eager_mode, pending_jobs
 from leaseforge.client import url as urls
 from leaseforge.client.async_client import AsyncClient
+from leaseforge.client.pending_jobs import PendingJob
 from leaseforge.client.plans import check_timeout, job_ref
 from leaseforge.client.sync_client import Client
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue import Stored, enqueue_job
 from leaseforge.model.config import EagerMode
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.hints import refuse_await
@@ -27,6 +30,9 @@ from leaseforge.model.redis_url import Secret, parse_redis_url
 from leaseforge.model.times import Seconds
 from leaseforge.tasks.current import running_attempt, worker_urls
 from leaseforge.tasks.enqueuer import JobHandle
+
+if TYPE_CHECKING:
+    from leaseforge.django.transactions import Transaction
 
 Result = TypeVar("Result")
 _Loop = asyncio.AbstractEventLoop
@@ -68,19 +74,6 @@ async def _close_with_loop(client: AsyncClient) -> AsyncGenerator[None, None]:
         await client.aclose()
 
 
-class Deferral(Protocol):
-    """Can postpone the jobs of `task.enqueue`, for example until a database transaction commits."""
-
-    def defer(self, store: Callable[[], object]) -> bool:
-        """Arranges a later call of `store`, or returns False if the job is to be stored at once."""
-        ...
-
-    async def adefer(self, store: Callable[[], object]) -> bool:
-        """`defer` for asyncio."""
-        ...
-
-
-deferral: Deferral | None = None
 _timeout: Seconds = 5
 _clients: dict[str | None, _Clients] = {}
 """By the URL that the program chose, or inside a job that of its worker. The key is None if the environment decides."""
@@ -183,26 +176,56 @@ def _forget_clients() -> None:
 os.register_at_fork(after_in_child=_forget_clients)
 
 
-def enqueue(job: NewJob[Result]) -> JobHandle[Result]:
-    """Stores the checked job of `task.enqueue`."""
+@cache
+def _load_django() -> ModuleType:
+    """Call it only in a program that has imported `django.db`."""
+    return import_module("leaseforge.django.transactions")
+
+
+def enqueue(job: NewJob[Result], *, waits_by_default: bool = True) -> JobHandle[Result]:
+    """Stores the checked job of `task.enqueue`, at once or at the commit of Django's transaction."""
     refuse_await(sys._getframe(1))
     eager: Client | None = None if eager_mode.mode is False else eager_mode.find_client()
-    client = eager or _current_clients().sync
-    if deferral is not None and deferral.defer(partial(client.enqueue, job)):
-        return JobHandle(job.id, job.queue, True, job.task)
-    if eager is not None:
-        return JobHandle(**vars(eager.enqueue(job)))
     try:
-        return job_ref(job, client.store.run(enqueue_job(job)), JobHandle)
+        if "django.db" in sys.modules and (found := _load_django().find_transaction(waits_by_default=waits_by_default)):
+            return _enqueue_on_commit(job, found, eager)
+        if job.ordered:
+            pending_jobs.check_order(job)
+        if eager is not None:
+            return JobHandle(**vars(eager.enqueue(job)))
+        return job_ref(job, _current_clients().sync.store.run(enqueue_job(job)), JobHandle)
     except StoreUnavailable as error:
         _advise_on_url(error)
         raise
 
 
+def _enqueue_on_commit(job: NewJob[Result], transaction: "Transaction", eager: Client | None) -> JobHandle[Result]:
+    if eager is not None:
+        handle: JobHandle[Result] = JobHandle(job.id, job.queue, True, job.task)
+        transaction.add(PendingJob.to_run(job, handle, partial(eager.enqueue, job)))
+        return handle
+
+    def update_handle(stored: Stored) -> None:
+        """Another caller may have stored a duplicate since the preview."""
+        vars(handle).update(vars(job_ref(job, stored.enqueued)))
+
+    store = _current_clients().sync.store
+    handle = job_ref(job, transaction.index.preview(job, store), JobHandle)
+    transaction.add(PendingJob.to_store(job, handle, store, update_handle))
+    return handle
+
+
+def result(job: JobRef[Result], timeout: Seconds | None) -> Result:
+    """Waits for a job's result."""
+    pending_jobs.store_early(job)
+    return default_client().result(job, timeout=timeout)
+
+
 async def aenqueue(job: NewJob[Result]) -> JobHandle[Result]:
     """`enqueue` for asyncio."""
-    if deferral is not None and await deferral.adefer(partial(default_client().enqueue, job)):
-        return JobHandle(job.id, job.queue, True, job.task)
+    if "django.db" in sys.modules and await _load_django().has_transaction():
+        handle: JobHandle[Result] = await _load_django().call_in_orm_thread(partial(enqueue, job))
+        return handle
     if eager_mode.mode is not False and (eager := eager_mode.find_client()):
         return JobHandle(**vars(await eager.aenqueue(job)))
     client = await _current_clients().of_running_loop()
@@ -222,7 +245,9 @@ async def aenqueue_many(jobs: list[NewJob[Result]]) -> list[JobRef[Result]]:
 
 
 async def aresult(job: JobRef[Result], timeout: Seconds | None) -> Result:  # noqa: ASYNC109
-    """Waits for a job's result."""
+    """`result` for asyncio."""
+    if pending_jobs.is_pending(job):
+        await _load_django().call_in_orm_thread(partial(pending_jobs.store_early, job))
     if eager_mode.find_client():
         return default_client().result(job, timeout=timeout)
     client = await _current_clients().of_running_loop()

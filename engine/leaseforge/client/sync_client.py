@@ -8,6 +8,7 @@ from uuid import UUID
 from leaseforge.client import bulk, plans, results
 from leaseforge.client.acknowledged import AcknowledgedJobs
 from leaseforge.client.arguments import convert_arguments
+from leaseforge.client.pending_jobs import check_order
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
 from leaseforge.core.queries.error_groups import list_error_groups
@@ -91,6 +92,8 @@ class Client:
         job = build_job(task, payload, options)
         if job.inherits:
             [job] = self.store.run(inherit_options([job]))
+        if job.ordered:
+            check_order(job)
         return plans.job_ref(job, self.store.run(enqueue_job(job)))
 
     def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:

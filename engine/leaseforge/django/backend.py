@@ -1,7 +1,6 @@
 """Enqueues Django tasks as jobs and reads their results."""
 
 import sys
-from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -12,15 +11,15 @@ import msgspec
 from django.utils.module_loading import autodiscover_modules
 
 from leaseforge.client import Client, eager_mode
-from leaseforge.core.transitions.enqueue import EnqueueReply, enqueue_call, enqueue_jobs
+from leaseforge.client.pending_jobs import PendingJob, check_order
+from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times
 from leaseforge.django.adapter import adapt, new_result, task_job
 from leaseforge.django.aliases import check_options, client_for
-from leaseforge.django.apps import OnCommit
 from leaseforge.django.compat import BaseTaskBackend, Task, TaskResultDoesNotExist, normalize_json, signals
 from leaseforge.django.results import DjangoTask, JobResult, Payload, to_django_time, to_result
+from leaseforge.django.transactions import find_transaction
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import JobRef, NewJob
-from leaseforge.store.call import Call, Plan
 from leaseforge.tasks.codec import EMPTY_PAYLOADS
 
 
@@ -52,20 +51,33 @@ class Backend(BaseTaskBackend):
     def enqueue(self, task: DjangoTask, args: Any, kwargs: Any) -> JobResult:
         """Stores a job. Raises TypeError for arguments that are not JSON, and the errors of `Client.enqueue`.
 
-        With the option `on_commit` and inside a transaction, `enqueued_at` is None until the commit stores the job.
+        Inside a transaction, `enqueued_at` is None until the commit stores the job.
         """
         self.validate_task(task)
         payload = Payload(normalize_json(args), normalize_json(kwargs), self.alias)
         job = adapt(task).create_job(task, payload, self.options)
         result = new_result(task, job.id, payload)
         eager = eager_mode.find_client(self.options.get("eager"), self.options.get("eager_copies_variables"))
-        store = partial(self._store, job, result) if eager is None else partial(self._run_eagerly, eager, job, result)
-        if not (self.options.get("on_commit") and OnCommit().defer(store)):
-            store()
+        transaction = find_transaction(self.options)
+        if transaction is None:
+            if job.ordered:
+                check_order(job)
+            if eager is None:
+                stored: dict[int, Stored] = {}
+                self.client.run(enqueue_with_times([job], stored))
+                self._note_stored(job, result, stored[0])
+            else:
+                self._run_eagerly(eager, job, result)
+        elif eager is None:
+            store = self.client.store
+            object.__setattr__(result, "id", transaction.index.preview(job, store).id)
+            transaction.add(PendingJob.to_store(job, result, store, partial(self._note_stored, job, result)))
+        else:
+            transaction.add(PendingJob.to_run(job, result, partial(self._run_eagerly, eager, job, result)))
         return result
 
-    def _store(self, job: NewJob[Any], result: JobResult) -> None:
-        job_id, created_at = self.client.run(_enqueue(job))
+    def _note_stored(self, job: NewJob[Any], result: JobResult, stored: Stored) -> None:
+        job_id, created_at = stored.enqueued.id, datetime.fromtimestamp(stored.at_ms / 1000, UTC)
         if job_id != job.id:  # the option `unique` found an earlier job
             with suppress(JobNotFound):
                 created_at = self.client.job(JobRef(job_id, job.queue, created=False)).created_at or created_at
@@ -96,20 +108,3 @@ class Backend(BaseTaskBackend):
         if not isinstance(task, Task):
             raise TaskResultDoesNotExist(result_id)
         return to_result(job, task, payload)
-
-
-def _enqueue(job: NewJob[Any]) -> Plan[tuple[str, datetime]]:
-    """Stores a job, and returns its id and the time that Redis gave it. Reading the job would take a second call."""
-    replies: list[EnqueueReply] = []
-
-    def make_call(queue: str, jobs: Sequence[NewJob[Any]]) -> Call[EnqueueReply]:
-        call = enqueue_call(queue, jobs)
-
-        def read(raw: Any) -> EnqueueReply:
-            replies.append(call.read(raw))
-            return replies[-1]
-
-        return replace(call, read=read)
-
-    [enqueued] = yield from enqueue_jobs([job], make_call)
-    return enqueued.id, datetime.fromtimestamp(replies[-1].as_of_ms / 1000, UTC)

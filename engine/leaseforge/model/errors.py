@@ -97,13 +97,18 @@ class SettingsError(LeaseforgeError):
         super().__init__("; ".join(f"{p.field}: {p.message}" for p in self.problems))
 
 
+pending_ids: set[str] = set()
+"""The ids of the jobs that wait in this process for the commit of a database transaction."""
+
+
 class JobNotFound(LeaseforgeError):
     """No job has this id. It never existed, or it was deleted, purged or removed by retention."""
 
     def __init__(self, job_id: str) -> None:
         self.job_id = job_id
         """The id that was not found."""
-        super().__init__(f"job {job_id} not found")
+        why = ": it is stored when its transaction commits. Make this call in transaction.on_commit"
+        super().__init__(f"job {job_id} not found{why if job_id in pending_ids else ''}")
 
 
 class JobFailed(LeaseforgeError):

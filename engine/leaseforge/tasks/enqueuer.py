@@ -23,9 +23,10 @@ class JobHandle(JobRef[Out]):
         """Waits for the job and returns its result, decoded as the task's return type.
 
         Raises JobFailed if the job is dead or cancelled, and TimeoutError after `timeout`. A timeout cancels nothing.
+        A job that waits for Django's commit is stored first.
         """
         refuse_await(sys._getframe())
-        result: Out = load_default().default_client().result(self, timeout=timeout)
+        result: Out = load_default().result(self, timeout)
         return result
 
     async def aresult(self, timeout: Seconds | None = None) -> Out:  # noqa: ASYNC109

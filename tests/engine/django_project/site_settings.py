@@ -6,5 +6,7 @@ import os
 SECRET_KEY = "test"
 INSTALLED_APPS = ["leaseforge.django", "django.contrib.auth", "django.contrib.contenttypes", "shop"]
 ROOT_URLCONF = "shop.urls"
-DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3"}}
+DATABASES = {
+    alias: {"ENGINE": "django.db.backends.sqlite3", "NAME": f"{alias}.sqlite3"} for alias in ("default", "reports")
+}
 globals().update(json.loads(os.environ["SITE_SETTINGS"]))

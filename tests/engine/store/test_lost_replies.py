@@ -7,7 +7,7 @@ import pytest
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.queues import get_queue, list_queue_names
 from leaseforge.core.transitions.batch_reports import report_batches
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs, preview_enqueue
 from leaseforge.core.transitions.job_actions import delete_job, retry_job
 from leaseforge.core.transitions.mark_error_known import mark_error_known
 from leaseforge.core.transitions.queue_actions import pause_queue, purge_queue, resume_queue
@@ -48,6 +48,12 @@ async def enqueue(door: AnyStore, live_queue: LiveQueue) -> None:
     assert {one.answer for one in stored} == {ResultCode.DUPLICATE}
     assert live_queue.count("enqueued") == 6
     assert await door.run(list_queue_names()) == [live_queue.name]
+
+
+async def preview(door: AnyStore, live_queue: LiveQueue) -> None:
+    answer = await door.run(preview_enqueue([new_job("work", queue=live_queue.name, idempotency_key="once")]))
+
+    assert (answer.answer, live_queue.ready()) == (ResultCode.CREATED, [])
 
 
 async def enqueue_plain(door: AnyStore, live_queue: LiveQueue) -> None:
@@ -218,6 +224,7 @@ async def check(door: AnyStore, live_queue: LiveQueue) -> None:
 SCENARIOS: dict[Scenario, set[str]] = {
     enqueue: {"register_queue", "enqueue"},
     enqueue_plain: {"enqueue_plain"},
+    preview: {"preview_enqueue"},
     enqueue_by_key: {"register_queue", "enqueue"},
     exchange: {"exchange"},
     renew: {"renew"},

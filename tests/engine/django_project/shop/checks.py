@@ -9,9 +9,15 @@ from django.db import transaction
 from django.test import TestCase, TransactionTestCase, override_settings
 
 import leaseforge
-from leaseforge import Client, IdempotencyConflict, JobNotFound
+from leaseforge import Client, JobNotFound
 from leaseforge.testing import run_task, run_task_async
 from shop import tasks
+
+URL = settings.TASKS["default"]["OPTIONS"]["url"]
+
+
+def options(**values):
+    return override_settings(TASKS={"default": {"BACKEND": "leaseforge.django.Backend", "OPTIONS": values}})
 
 
 class RunTask(TestCase):
@@ -37,7 +43,7 @@ def enqueue_in_every_way():
 
 def count_stored(jobs):
     count = 0
-    with Client(settings.TASKS["default"]["OPTIONS"]["url"]) as client:
+    with Client(URL) as client:
         for job in jobs:
             try:
                 count += bool(client.job(job.id))
@@ -46,6 +52,7 @@ def count_stored(jobs):
     return count
 
 
+@options(url=URL, on_commit=True)
 class OnCommit(TransactionTestCase):
     available_apps = ("leaseforge.django", "shop")
 
@@ -56,17 +63,6 @@ class OnCommit(TransactionTestCase):
 
         assert count_stored(jobs) == 4
         assert jobs[0] == tasks.django_def.get_result(jobs[0].id)
-
-    def test_refused_job_is_raised_after_the_later_jobs_are_stored(self):
-        with self.assertRaisesMessage(IdempotencyConflict, "once"), self.assertLogs("leaseforge"), transaction.atomic():
-            for task in (tasks.own_def, tasks.count_groups):
-                task.using(idempotency_key="once", queue="default").enqueue()
-            later = enqueue_in_every_way()
-            with transaction.atomic():
-                dropped = enqueue_in_every_way()
-                transaction.set_rollback(True)
-
-        assert (count_stored(later), count_stored(dropped)) == (4, 0)
 
     def test_rollback_of_a_savepoint_drops_only_its_jobs(self):
         with transaction.atomic():
@@ -87,17 +83,9 @@ class OnCommit(TransactionTestCase):
     def test_jobs_are_stored_at_once_outside_a_transaction(self):
         assert count_stored(enqueue_in_every_way()) == 4
 
-    def test_jobs_are_stored_at_once_without_the_option(self):
-        default = settings.TASKS["default"]
-        without = {"default": {**default, "OPTIONS": {"url": default["OPTIONS"]["url"]}}}
 
-        with override_settings(TASKS=without), transaction.atomic():
-            assert count_stored(enqueue_in_every_way()) == 4
-
-
-def eager(mode=True, **options):
-    backend = {"BACKEND": "leaseforge.django.Backend", "OPTIONS": {"eager": mode, **options}}
-    return override_settings(TASKS={"default": backend})
+def eager(mode=True, **values):
+    return options(eager=mode, **values)
 
 
 @eager()

@@ -6,6 +6,8 @@ from django.test import TestCase, TransactionTestCase
 
 from leaseforge import Steps, task
 from leaseforge.testing import run_task
+from shop import tasks
+from shop.checks import count_stored, eager
 
 
 def create(steps):
@@ -43,13 +45,19 @@ class Cases:
             sql = "WITH names AS (SELECT 'staff') INSERT INTO auth_group (name) SELECT * FROM names"
             steps.run("create", lambda: connection.cursor().execute(sql) and None)
 
-        def enqueue(steps):
+        def add_hook(steps):
             steps.run("create", transaction.on_commit, list)
+
+        def enqueue(steps):
+            steps.run("create", lambda: tasks.own_def.enqueue().id)
+
+        def enqueue_django_task(steps):
+            steps.run("create", lambda: tasks.django_def.enqueue().id)
 
         def create_in_savepoint(steps):
             steps.run("create", atomic(lambda _: Group.objects.create().pk), None)
 
-        for part in (create, insert, enqueue, create_in_savepoint):
+        for part in (create, insert, add_hook, enqueue, enqueue_django_task, create_in_savepoint):
             outcome = run(atomic(part))
 
             assert (outcome.reason, outcome.steps, Group.objects.count()) == ("bad_step", (), 0), part
@@ -69,6 +77,19 @@ class Cases:
 
     def test_step_may_have_its_own_transaction(self):
         self.check(in_order(lambda steps: steps.run("x", atomic(lambda _: Group.objects.create().pk), None), wait))
+
+    def test_step_may_enqueue_in_its_own_transaction(self):
+        jobs = []
+
+        run(
+            lambda steps: steps.run("x", atomic(lambda _: jobs.append(tasks.own_def.enqueue())), None)
+        ).raise_if_failed()
+
+        assert count_stored(jobs) == 1
+
+    @eager()
+    def test_step_that_waits_for_its_job_may_stay_inside_a_transaction(self):
+        run(atomic(lambda steps: steps.run("ask", lambda: tasks.own_def.enqueue().result()))).raise_if_failed()
 
     def test_committed_step_stays_when_the_same_function_waits(self):
         def body(steps):

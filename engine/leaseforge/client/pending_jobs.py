@@ -1,0 +1,179 @@
+"""Jobs that wait for the commit of a database transaction. `leaseforge.django.transactions` decides when they end."""
+
+import itertools
+import logging
+from collections.abc import Callable, Iterable, Sequence
+from contextvars import ContextVar, copy_context
+from dataclasses import dataclass, field
+from functools import partial
+
+from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times, preview_enqueue
+from leaseforge.model.errors import BadInput, FieldProblem, pending_ids
+from leaseforge.model.jobs import Enqueued, NewJob
+from leaseforge.observability import tracing
+from leaseforge.store.sync_store import SyncStore
+
+_log = logging.getLogger("leaseforge")
+_Key = tuple[str | None, ...]
+_numbers = itertools.count()
+_by_handle: dict[int, "PendingJob"] = {}
+"""By the `id()` of the handle. A duplicate's handle has the id of another job, so job ids would not do."""
+_current_index: ContextVar["PendingIndex | None"] = ContextVar("pending_index", default=None)
+
+
+@dataclass(eq=False, slots=True)
+class PendingJob:
+    """A job with the object that `enqueue` has returned for it. Create it with `to_store` or `to_run`."""
+
+    job: NewJob
+    handle: object
+    store: SyncStore | None
+    finish: Callable[..., object]
+    index: "PendingIndex | None" = None
+    number: int = field(default_factory=_numbers.__next__)
+
+    @classmethod
+    def to_store(cls, job: NewJob, handle: object, store: SyncStore, finish: Callable[[Stored], None]) -> "PendingJob":
+        """`finish` gets the answer of Redis, and may raise."""
+        if job.traceparent is None and tracing.is_on() and (span := tracing.current_span()):
+            job.traceparent, job.tracestate = span[0], span[1] or None
+        return cls(job, handle, store, finish)
+
+    @classmethod
+    def to_run(cls, job: NewJob, handle: object, run: Callable[[], object]) -> "PendingJob":
+        """For eager mode. `run` gets the context variables of now."""
+        return cls(job, handle, None, partial(copy_context().run, run))
+
+    def leave_index(self) -> None:
+        """Lets other jobs with its keys be stored at once."""
+        if self.index is not None:
+            self.index.remove(self)
+
+    def take(self) -> bool:
+        """Ends its wait. Returns False if it was stored or dropped before."""
+        if _by_handle.get(id(self.handle)) is not self:
+            return False
+        del _by_handle[id(self.handle)]
+        pending_ids.discard(self.job.id)
+        self.leave_index()
+        return True
+
+    def drop(self) -> None:
+        """Forgets the job, unless it is stored."""
+        if self.take():
+            _log.warning("job %s of type %s is dropped: its transaction was rolled back", self.job.id, self.job.type)
+
+
+class PendingIndex:
+    """The pending jobs of one database connection, by the keys that make them duplicates or order them."""
+
+    def __init__(self) -> None:
+        self._jobs: dict[_Key, dict[PendingJob, None]] = {}
+
+    def preview(self, job: NewJob, store: SyncStore) -> Enqueued:
+        """Returns what Redis would answer after the earlier jobs. So errors come while the rows can roll back."""
+        earlier = {next(iter(self._jobs[key])) for key in _duplicate_keys(job) if key in self._jobs}
+        return store.run(preview_enqueue([*(each.job for each in _in_order(earlier)), job]))
+
+    def add(self, pending: PendingJob) -> None:
+        """Starts the wait of a job."""
+        pending.index = self
+        _by_handle[id(pending.handle)] = pending
+        pending_ids.add(pending.job.id)
+        for key in _keys(pending.job):
+            self._jobs.setdefault(key, {})[pending] = None
+        _current_index.set(self)
+
+    def remove(self, pending: PendingJob) -> None:
+        """Removes the keys of a job."""
+        pending.index = None
+        for key in _keys(pending.job):
+            del self._jobs[key][pending]
+            if not self._jobs[key]:
+                del self._jobs[key]
+
+    def find_earlier(self, pending: PendingJob) -> list[PendingJob]:
+        """Returns the jobs that must be stored before this one."""
+        related = {each for key in _keys(pending.job) for each in self._jobs[key]}
+        return _in_order(each for each in related if each.number < pending.number)
+
+    def __contains__(self, key: _Key) -> bool:
+        return key in self._jobs
+
+
+def check_order(job: NewJob) -> None:
+    """Raises BadInput if this ordered job would overtake one that the caller has enqueued in its transaction."""
+    if (index := _current_index.get()) is not None and _order_key(job) in index:
+        problem = (
+            f"an earlier job with the key {job.key!r} waits for the commit of the transaction, and this one would "
+            "overtake it. Use task.enqueue for both, or make this call in transaction.on_commit"
+        )
+        raise BadInput([FieldProblem("ordered", problem)])
+
+
+def is_pending(handle: object) -> bool:
+    """Returns whether the job of this handle waits for a commit."""
+    return id(handle) in _by_handle
+
+
+def store_early(handle: object) -> None:
+    """Stores the job of a handle if it is pending, because a wait for its result could otherwise never end."""
+    if (pending := _by_handle.get(id(handle))) is not None:
+        earlier = [] if pending.index is None else pending.index.find_earlier(pending)
+        if errors := store_pending([*earlier, pending]):
+            raise errors[0]
+
+
+def store_pending(jobs: Iterable[PendingJob]) -> list[Exception]:
+    """Stores each job that is still pending, with one call for each queue. Logs and returns the errors."""
+    groups: dict[object, list[PendingJob]] = {}
+    for pending in jobs:
+        pending.leave_index()
+        groups.setdefault((pending.store, pending.job.queue) if pending.store else pending, []).append(pending)
+    errors: list[Exception] = []
+    for group in groups.values():
+        if taken := [pending for pending in group if pending.take()]:
+            errors += _store_group(taken)
+    return errors
+
+
+def _store_group(group: Sequence[PendingJob]) -> list[Exception]:
+    store, stored, errors = group[0].store, dict[int, Stored](), []
+    if store is not None:
+        try:
+            store.run(enqueue_with_times([pending.job for pending in group], stored))
+        except Exception as error:
+            errors.append(error)
+    for position, pending in enumerate(group):
+        try:
+            if store is None:
+                pending.finish()
+            elif position in stored:
+                pending.finish(stored[position])
+            else:
+                _log.error("job %s of type %s may not be stored: %s", pending.job.id, pending.job.type, errors[0])
+        except Exception as error:
+            _log.error("job %s of type %s failed at the commit: %r", pending.job.id, pending.job.type, error)
+            errors.append(error)
+    return errors
+
+
+def _duplicate_keys(job: NewJob) -> list[_Key]:
+    keys: list[_Key] = [("id", job.queue, job.id)] if job.has_chosen_id else []
+    if job.unique_key is not None:
+        keys.append(("unique", job.queue, job.unique_key))
+    if job.idempotency_key is not None:
+        keys.append(("idempotency", job.queue, job.created_by, job.idempotency_key))
+    return keys
+
+
+def _order_key(job: NewJob) -> _Key:
+    return "order", job.queue, job.key
+
+
+def _keys(job: NewJob) -> list[_Key]:
+    return [*_duplicate_keys(job), _order_key(job)] if job.ordered else _duplicate_keys(job)
+
+
+def _in_order(jobs: Iterable[PendingJob]) -> list[PendingJob]:
+    return sorted(jobs, key=lambda pending: pending.number)

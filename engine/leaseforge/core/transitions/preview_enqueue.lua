@@ -1,0 +1,22 @@
+-- preview_enqueue: answers as enqueue would for the last of the jobs, and stores nothing
+--
+-- Without allow-oom, so that Redis refuses it whenever it would refuse to store a job.
+--
+-- keys guard, meta, counts, ready, running, scheduled, wake
+-- ARGV[1...] id text | type text | payload bytes | priority int32 | delay_ms int | extra msgpack map or empty
+-- returns the same as enqueue for that job alone
+-- uses enqueue
+local function preview_enqueue(K, A)
+  local seen_in_call, answer, id = {}, nil, nil
+  for i = 1, #A, 6 do
+    local extra = A[i + 5] == '' and NO_FIELDS or cmsgpack.unpack(A[i + 5])
+    answer, id = find_duplicate(A[i], A[i + 1], A[i + 2], extra, seen_in_call)
+    if answer == 'created' then
+      seen_in_call[id] = true
+    end
+  end
+  if answer == 'created' and read_meta().journal and is_journal_full() then
+    return { 'journal_full' }
+  end
+  return { 0, NOW, { 1, answer, id } }
+end

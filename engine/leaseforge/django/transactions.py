@@ -1,0 +1,144 @@
+"""Keeps the jobs of `enqueue` until the transaction of the default database commits. Works without the app.
+
+Each job is a hook of `on_commit`, so Django drops it at a rollback. Django has no signal after its last hook, and none
+at the end of a block in a TestCase. For these, we wrap two methods of the connection.
+"""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from itertools import groupby
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from asgiref.sync import AsyncToSync, SyncToAsync, sync_to_async
+
+from leaseforge.client.pending_jobs import PendingIndex, PendingJob, is_pending, store_pending
+from leaseforge.django.aliases import default_options
+from leaseforge.model.errors import LeaseforgeError, StoreUnavailable
+from leaseforge.tasks.django_connections import find_default_connection, has_database
+
+_indexes: WeakKeyDictionary[Any, PendingIndex] = WeakKeyDictionary()
+
+
+class Transaction:
+    """The open transaction of a connection. With `needs_capture`, only `captureOnCommitCallbacks` stores its jobs."""
+
+    def __init__(self, connection: Any, *, needs_capture: bool) -> None:
+        self._connection = connection
+        self._needs_capture = needs_capture
+        if connection not in _indexes:
+            _indexes[connection] = PendingIndex()
+            connection.run_and_clear_commit_hooks = partial(_run_hooks, connection)
+            connection.savepoint_commit = partial(_release_savepoint, connection)
+        self.index = _indexes[connection]
+
+    def add(self, pending: PendingJob) -> None:
+        """Stores the job at the commit, or drops it at a rollback."""
+        self.index.add(pending)
+        self._connection.on_commit(_Hook(pending, needs_capture=self._needs_capture))
+
+
+class _Hook:
+    def __init__(self, pending: PendingJob, *, needs_capture: bool) -> None:
+        self.pending = pending
+        self.needs_capture = needs_capture
+
+    @property
+    def is_done(self) -> bool:
+        """True once `result()` has stored the job. A step may then end inside the transaction."""
+        return not is_pending(self.pending.handle)
+
+    def __call__(self) -> None:
+        """Only a test calls a single hook."""
+        _raise_first(store_pending([self.pending]))
+
+    def __del__(self) -> None:
+        if self.needs_capture:  # the rollback is that of the test, and worth no warning
+            self.pending.take()
+        else:
+            self.pending.drop()
+
+
+def find_transaction(options: Mapping[str, Any] | None = None, *, waits_by_default: bool = True) -> Transaction | None:
+    """Returns the transaction that a job must wait for. `options` are a backend's, by default those of the project."""
+    connection = find_default_connection()
+    if connection is None or not connection.in_atomic_block:
+        return None
+    if not connection.commit_on_exit:  # without AUTOCOMMIT, Django runs no hooks
+        return None
+    option = (default_options() if options is None else options).get("on_commit")
+    if option is None:
+        must_wait = waits_by_default and (not _is_in_test_case(connection) or _has_own_savepoint(connection))
+        return Transaction(connection, needs_capture=False) if must_wait else None
+    return Transaction(connection, needs_capture=_is_in_test_case(connection)) if option else None
+
+
+async def has_transaction() -> bool:
+    """`find_transaction` for asyncio. Only the thread of the ORM has a transaction."""
+    if _can_wait_for_orm_thread():
+        with suppress(RuntimeError):  # that thread no longer waits for this coroutine
+            return await sync_to_async(find_transaction)() is not None
+    return False
+
+
+async def call_in_orm_thread(function: Callable[[], Any]) -> Any:
+    """Calls a function where it sees the transaction."""
+    return await sync_to_async(function)() if _can_wait_for_orm_thread() else function()
+
+
+def _can_wait_for_orm_thread() -> bool:
+    """True below `async_to_sync`, and with the option. Other coroutines do not pay for a call in another thread."""
+    outer_loop = getattr(SyncToAsync.threadlocal, "main_event_loop", None)  # stays set after that loop has ended
+    if outer_loop is not None and outer_loop.is_running():  # the ORM's thread runs this loop, as with `asyncio.run`
+        return False
+    if getattr(AsyncToSync.executors, "current", None):
+        return True
+    return has_database() and bool(default_options().get("on_commit"))
+
+
+def _is_in_test_case(connection: Any) -> bool:
+    return any(block._from_testcase for block in getattr(connection, "atomic_blocks", ()))  # since Django 4.1
+
+
+def _has_own_savepoint(connection: Any) -> bool:
+    """Returns whether the application has a block open inside those of a TestCase. The first block has no savepoint."""
+    blocks = zip(connection.atomic_blocks[1:], connection.savepoint_ids, strict=False)
+    return any(savepoint and not block._from_testcase for block, savepoint in blocks)
+
+
+def _run_hooks(connection: Any) -> None:
+    """Runs the hooks in Django's order, and stores neighbouring jobs together. No error skips a job."""
+    entries, connection.run_on_commit = connection.run_on_commit, []
+    errors: list[Exception] = []
+    jobs = [hook.pending for _, hook, *_ in entries if isinstance(hook, _Hook)]
+    for pending in jobs:
+        pending.leave_index()
+    try:
+        for are_jobs, group in groupby(entries, key=lambda entry: isinstance(entry[1], _Hook)):
+            if not are_jobs:
+                connection.run_on_commit = list(group)
+                type(connection).run_and_clear_commit_hooks(connection)
+            elif not any(isinstance(error, StoreUnavailable) for error in errors):  # each try would time out
+                errors += store_pending(entry[1].pending for entry in group)
+    finally:
+        errors += store_pending(jobs)  # the rest after an outage, or after an error in a hook of the program
+    if errors and isinstance(errors[0], LeaseforgeError):
+        errors[0].add_note("The database transaction is committed, but its jobs may not be stored.")
+    _raise_first(errors)
+
+
+def _release_savepoint(connection: Any, savepoint: str) -> None:
+    """A TestCase never commits. There, the end of the application's outermost block stands for the commit."""
+    type(connection).savepoint_commit(connection, savepoint)
+    if not _is_in_test_case(connection) or _has_own_savepoint(connection):
+        return
+    entries = connection.run_on_commit
+    due = {hook: None for _, hook, *_ in entries if isinstance(hook, _Hook) and not hook.needs_capture}
+    connection.run_on_commit = [entry for entry in entries if not isinstance(entry[1], _Hook) or entry[1] not in due]
+    _raise_first(store_pending([hook.pending for hook in due]))
+
+
+def _raise_first(errors: list[Exception]) -> None:
+    if errors:
+        raise errors[0]

@@ -1,0 +1,367 @@
+"""`enqueue` inside transactions, without the option `on_commit`."""
+
+import asyncio
+import threading
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from functools import partial
+from unittest import mock
+from uuid import uuid4
+
+from asgiref.sync import ThreadSensitiveContext, async_to_sync, sync_to_async
+from django.contrib.auth.models import Group
+from django.db import IntegrityError, connection, transaction
+from django.test import TestCase, TransactionTestCase
+
+import leaseforge
+from leaseforge import AsyncClient, BadInput, IdempotencyConflict, JobNotFound, StoreUnavailable, Worker
+from leaseforge.celery import Celery
+from leaseforge.celery.exceptions import NotSupported
+from leaseforge.client.default import redirect_to
+from leaseforge.django.compat import TaskResultDoesNotExist
+from shop import tasks
+from shop.checks import URL, count_stored, enqueue_in_every_way, options
+
+celery_task = Celery("shop").task(name="celery_task")(lambda number=0: None)
+
+
+@leaseforge.task
+def note(number: int) -> int:
+    return number
+
+
+@contextmanager
+def rolled_back(using=None):
+    with suppress(ZeroDivisionError), transaction.atomic(using):
+        yield
+        raise ZeroDivisionError
+
+
+def fail():
+    raise LookupError("in a hook")
+
+
+class Cases:
+    """What holds in a TestCase too."""
+
+    def setUp(self):
+        self.enterContext(redirect_to(URL))
+        self.enterContext(options(url=URL))
+        self.redis = leaseforge.default_client()
+        self.note = note.using(queue=f"notes-{uuid4().hex}")
+
+    def run_notes(self):
+        """Returns the numbers of the stored jobs in the order in which they run."""
+        numbers = []
+        record = leaseforge.task(name="note", queue=self.note.job(0).queue)(lambda number: numbers.append(number))
+        Worker([record], concurrency=1).run_until_idle()
+        return numbers
+
+    def test_jobs_are_stored_at_once_outside_a_block(self):
+        assert count_stored(enqueue_in_every_way()) == 4
+
+    def test_jobs_wait_for_the_outermost_block(self):
+        with transaction.atomic():
+            with transaction.atomic():
+                jobs = enqueue_in_every_way()
+            assert count_stored(jobs) == 0
+
+        assert count_stored(jobs) == 4
+        assert jobs[0] == tasks.django_def.get_result(jobs[0].id)
+
+    def test_rollback_drops_and_logs_each_job(self):
+        with self.assertLogs("leaseforge", "WARNING") as logs, rolled_back():
+            jobs = enqueue_in_every_way()
+
+        assert count_stored(jobs) == 0
+        assert sorted(line.split()[1] for line in logs.output) == sorted(job.id for job in jobs)
+
+    def test_rollback_of_a_savepoint_drops_its_jobs_and_frees_their_keys(self):
+        with self.assertLogs("leaseforge"), transaction.atomic():
+            self.note.enqueue(1)
+            with rolled_back():
+                self.note.using(unique="only").enqueue(2)
+            assert self.note.using(unique="only").enqueue(3).created
+
+        assert self.run_notes() == [1, 3]
+
+    def test_client_and_celery_store_at_once(self):
+        with rolled_back():
+            jobs = [self.redis.enqueue(self.note.job(1)), celery_task.delay()]
+
+        assert count_stored(jobs) == 2
+
+    def test_option_false_stores_at_once(self):
+        with options(url=URL, on_commit=False), rolled_back():
+            jobs = enqueue_in_every_way()
+
+        assert count_stored(jobs) == 4
+
+    def test_outage_and_conflict_roll_the_rows_back(self):
+        self.note.using(idempotency_key="once").enqueue(1)
+
+        with self.assertRaises(IdempotencyConflict), transaction.atomic():
+            Group.objects.create(name="staff")
+            self.note.using(idempotency_key="once").enqueue(2)
+        for enqueue in (tasks.own_def.enqueue, tasks.django_def.enqueue):
+            outage = mock.patch("leaseforge.store.sync_store.SyncStore.run", side_effect=StoreUnavailable("down"))
+            with self.assertRaises(StoreUnavailable), outage, transaction.atomic():
+                Group.objects.create(name="staff")
+                enqueue()
+
+        assert not Group.objects.exists()
+
+    def test_duplicate_has_the_id_of_the_first_job(self):
+        for first_is_stored in (True, False):
+            for name in ("unique", "idempotency_key", "id"):
+                call = partial(self.note.using(**{name: str(uuid4())}).enqueue, 1)
+                stored = call() if first_is_stored else None
+                with transaction.atomic():
+                    first, second = stored or call(), call()
+                    assert (second.id, second.created) == (first.id, False), name
+
+                assert (second.id, count_stored([first])) == (first.id, 1)
+        assert self.run_notes() == [1] * 6
+
+    def test_conflict_inside_one_transaction_is_raised_before_the_commit(self):
+        with transaction.atomic():
+            self.note.using(idempotency_key="once").enqueue(1)
+            with self.assertRaises(IdempotencyConflict):
+                self.note.using(idempotency_key="once").enqueue(2)
+
+        assert self.run_notes() == [1]
+
+    def test_last_request_of_a_debounced_job_wins(self):
+        with transaction.atomic():
+            jobs = [self.note.using(unique="only", debounce=60).enqueue(number) for number in (1, 2)]
+            assert jobs[0].id == jobs[1].id
+
+        assert self.redis.job(jobs[1]).payload == b'{"number":2}'
+
+    def test_concurrent_duplicate_learns_its_id_at_the_commit(self):
+        with transaction.atomic():
+            job = self.note.using(unique="only").enqueue(1)
+            other = self.redis.enqueue(self.note.using(unique="only").job(2))
+
+        assert (job.id, job.created) == (other.id, False)
+
+    def test_duplicate_of_a_job_that_ends_before_the_commit_runs(self):
+        self.note.using(unique="only").enqueue(1)
+        with transaction.atomic():
+            job = self.note.using(unique="only").enqueue(2)
+            assert self.run_notes() == [1]
+
+        assert (job.created, self.run_notes()) == (True, [2])
+
+    def test_ordered_job_cannot_overtake_one_that_waits(self):
+        ordered = self.note.using(key="ada", ordered=True)
+
+        async def enqueue_async(job):
+            async with AsyncClient() as client:
+                await client.enqueue(job)
+
+        with transaction.atomic():
+            ordered.enqueue(1)
+            for store in (self.redis.enqueue, lambda job: self.redis.enqueue_many([job]), async_to_sync(enqueue_async)):
+                with self.assertRaisesMessage(BadInput, "waits for the commit"):
+                    store(ordered.job(0))
+            self.redis.enqueue(ordered.using(key="bob").job(7))
+        self.redis.enqueue_many([ordered.job(2), ordered.job(3)])
+
+        assert [number for number in self.run_notes() if number != 7] == [1, 2, 3]
+
+    def test_reading_a_job_before_the_commit_says_why_it_is_missing(self):
+        with transaction.atomic():
+            job = self.note.enqueue(1)
+            for read in (self.redis.job, self.redis.cancel, lambda job: self.redis.signal(job, "paid")):
+                with self.assertRaisesMessage(JobNotFound, "stored when its transaction commits"):
+                    read(job)
+            with self.assertRaises(TaskResultDoesNotExist) as raised:
+                tasks.django_def.enqueue().refresh()
+            assert "stored when its transaction commits" in str(raised.exception.__cause__)
+
+    def test_result_stores_its_job_once_and_after_those_of_its_key(self):
+        ordered = self.note.using(key="ada", ordered=True)
+        with Worker([note], queues=self.note.job(0).queue), transaction.atomic():
+            other, first, second, third = self.note.enqueue(0), *map(ordered.enqueue, (1, 2, 3))
+
+            assert second.result(timeout=30) == 2
+            assert (self.redis.job(first).state, count_stored([other, third])) == ("completed", 0)
+            assert async_to_sync(third.aresult)(timeout=30) == 3
+            self.redis.delete(second, erase=True)
+
+        assert count_stored([second]) == 0
+
+    def test_result_does_not_store_a_dropped_job(self):
+        with self.assertLogs("leaseforge"), rolled_back():
+            job = self.note.enqueue(1)
+
+        with self.assertRaises(JobNotFound):
+            job.result(timeout=30)
+
+    def test_eager_job_runs_after_the_block_with_the_variables_of_its_call(self):
+        tenant, seen = ContextVar("tenant"), []
+        read = leaseforge.task(name="read")(lambda: seen.append((tenant.get(), Group.objects.count())))
+        eager = mock.patch.multiple("leaseforge.client.eager_mode", mode=True, copies_variables=True)
+
+        with eager, mock.patch("leaseforge.client.url.test_url", None), transaction.atomic():
+            tenant.set("acme")
+            read.enqueue()
+            tenant.set("other")
+            Group.objects.create(name="staff")
+
+        assert seen == [("acme", 1)]
+
+
+class InsideATestCase(Cases, TestCase):
+    def test_jobs_are_not_among_the_captured_callbacks(self):
+        with self.captureOnCommitCallbacks(execute=True) as callbacks, transaction.atomic():
+            self.note.enqueue(1)
+            transaction.on_commit(partial(self.note.enqueue, 2))
+
+        assert (len(callbacks), self.run_notes()) == (1, [1, 2])
+
+    def test_block_without_a_savepoint_does_not_keep_a_job_for_ever(self):
+        with transaction.atomic(savepoint=False):
+            job = self.note.enqueue(1)
+
+        assert count_stored([job]) == 1
+
+    def test_option_true_waits_for_the_capture(self):
+        with options(url=URL, on_commit=True), self.captureOnCommitCallbacks(execute=True):
+            with transaction.atomic():
+                jobs = [*enqueue_in_every_way(), celery_task.delay()]
+            assert count_stored(jobs) == 0
+
+        assert count_stored(jobs) == 5
+
+
+class WithCommits(Cases, TransactionTestCase):
+    available_apps = ("django.contrib.auth", "django.contrib.contenttypes", "shop")
+    databases = "__all__"
+
+    def test_jobs_keep_their_place_among_the_hooks(self):
+        ordered = self.note.using(key="ada", ordered=True)
+        with transaction.atomic():
+            transaction.on_commit(partial(ordered.enqueue, 1))
+            ordered.enqueue(2)
+            transaction.on_commit(partial(ordered.enqueue, 3))
+            ordered.enqueue(4)
+
+        assert self.run_notes() == [1, 2, 3, 4]
+
+    def test_jobs_are_stored_although_an_earlier_hook_raises(self):
+        with self.assertRaisesMessage(LookupError, "in a hook"), transaction.atomic():
+            transaction.on_commit(fail)
+            jobs = enqueue_in_every_way()
+
+        assert count_stored(jobs) == 4
+
+    def test_refusal_at_the_commit_is_raised_after_all_jobs_and_hooks(self):
+        hooks = []
+        with self.assertRaises(IdempotencyConflict) as raised, self.assertLogs("leaseforge"), transaction.atomic():
+            self.note.using(idempotency_key="once").enqueue(1)
+            self.note.enqueue(2)
+            transaction.on_commit(partial(hooks.append, "ran"))
+            self.note.enqueue(3)
+            self.redis.enqueue(self.note.using(idempotency_key="once").job(0))
+
+        assert (self.run_notes(), hooks) == ([0, 2, 3], ["ran"])
+        assert "transaction is committed" in raised.exception.__notes__[0]
+
+    def test_outage_at_the_commit_logs_each_job_that_it_loses(self):
+        run = self.redis.store.run
+        errors = [StoreUnavailable("down")]
+
+        def fail_once(work):
+            if errors:
+                raise errors.pop()
+            return run(work)
+
+        with self.assertRaises(StoreUnavailable), self.assertLogs("leaseforge", "ERROR") as logs, transaction.atomic():
+            lost, kept = [tasks.own_def.enqueue() for _ in range(2)], self.note.enqueue(1)
+            self.enterContext(mock.patch.object(self.redis.store, "run", fail_once))
+
+        assert [line.split()[1] for line in logs.output] == [job.id for job in lost]
+        assert count_stored([kept]) == 1
+
+    def test_outage_at_the_commit_does_not_time_out_once_for_each_hook(self):
+        hooks = []
+        with self.assertRaises(StoreUnavailable), self.assertLogs("leaseforge", "ERROR") as logs, transaction.atomic():
+            for number in range(5):
+                self.note.enqueue(number)
+                transaction.on_commit(partial(hooks.append, number))
+            run = self.enterContext(mock.patch.object(self.redis.store, "run", side_effect=StoreUnavailable("down")))
+
+        assert (run.call_count, len(logs.output), len(hooks)) == (2, 5, 5)
+
+    def test_failed_commit_drops_the_jobs(self):
+        with self.assertRaises(IntegrityError), self.assertLogs("leaseforge"), transaction.atomic():
+            Group.permissions.through.objects.create(group_id=404, permission_id=404)  # checked at the commit
+            jobs = enqueue_in_every_way()
+
+        assert count_stored(jobs) == 0
+
+    def test_commit_stores_the_jobs_of_a_queue_with_one_call(self):
+        with transaction.atomic():
+            jobs = [self.note.enqueue(number) for number in range(3)]
+            run = self.enterContext(mock.patch.object(self.redis.store, "run", wraps=self.redis.store.run))
+
+        assert (run.call_count, count_stored(jobs)) == (1, 3)
+
+    def test_transaction_of_another_database_does_not_hold_jobs(self):
+        with rolled_back("reports"):
+            with transaction.atomic():
+                jobs = enqueue_in_every_way()
+            jobs += enqueue_in_every_way()
+
+        assert count_stored(jobs) == 8
+
+    def test_transaction_of_another_thread_does_not_hold_jobs(self):
+        ordered = self.note.using(key="ada", ordered=True)
+        with transaction.atomic():
+            ordered.enqueue(2)
+            (thread := threading.Thread(target=ordered.enqueue, args=[1])).start()
+            thread.join()
+
+        assert self.run_notes() == [1, 2]
+
+    def test_jobs_are_stored_at_once_without_autocommit(self):
+        transaction.set_autocommit(False)
+        self.addCleanup(transaction.set_autocommit, True)
+        self.addCleanup(connection.rollback)
+
+        with transaction.atomic():
+            assert count_stored(enqueue_in_every_way()) == 4
+
+    def test_own_event_loop_in_a_view_under_asgi_does_not_wait_for_its_thread(self):
+        async def handle_request():
+            async with ThreadSensitiveContext():
+                return await sync_to_async(lambda: asyncio.run(self.note.aenqueue(1)))()
+
+        for values in ({}, {"on_commit": True}):
+            with options(url=URL, **values):
+                assert count_stored([asyncio.run(handle_request()), async_to_sync(handle_request)()]) == 2
+
+    def test_view_under_asgi_waits_although_the_servers_thread_has_run_blocking_code_before(self):
+        def view():
+            with rolled_back():
+                return async_to_sync(self.note.aenqueue)(1)
+
+        async def handle_request():
+            async with ThreadSensitiveContext():
+                return await sync_to_async(view)()
+
+        async_to_sync(Group.objects.acount)()
+
+        with self.assertLogs("leaseforge"):
+            assert count_stored([asyncio.run(handle_request())]) == 0
+
+    def test_option_true_refuses_a_second_celery_call_with_the_same_id(self):
+        task_id = str(uuid4())
+        with options(url=URL, on_commit=True), transaction.atomic():
+            first = celery_task.apply_async([1], task_id=task_id)
+            with self.assertRaises(NotSupported):
+                celery_task.apply_async([2], task_id=task_id)
+
+        assert count_stored([first]) == 1

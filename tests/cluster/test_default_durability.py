@@ -31,9 +31,9 @@ async def store(request, redis):
         yield store
 
 
-async def enqueue(store, count=1, **options):
+async def enqueue(store, count=1, payload=None, **options):
     for _ in range(count):
-        assert (await store.run(enqueue_job(named_job("echo", **options)))).answer is ResultCode.CREATED
+        assert (await store.run(enqueue_job(named_job("echo", payload, **options)))).answer is ResultCode.CREATED
 
 
 async def test_without_replicas_an_enqueue_is_one_command(redis, store):
@@ -165,15 +165,15 @@ async def test_a_required_replica_may_confirm_after_the_first_wait(redis, kind):
     assert replica.client.zcard(READY) == 2
 
 
-@pytest.mark.parametrize(("is_required", "waits"), [(False, 5), (True, 8)])
-async def test_a_distant_replica_is_waited_for_only_if_it_is_required(redis, store, is_required, waits):
+@pytest.mark.parametrize(("is_required", "size", "waits"), [(False, 1, 5), (False, 50_000, 5), (True, 1, 8)])
+async def test_a_distant_replica_is_waited_for_only_if_it_is_required(redis, store, is_required, size, waits):
     redis.add_replica()
     with Client(redis.url) as client:
-        client.enqueue("echo", durability="local")  # loads the scripts
+        client.enqueue("echo", "x" * size, durability="local")  # loads the scripts
     redis.primary.client.config_set("min-replicas-to-write", int(is_required))
     redis.link.latency_s = 0.03
 
-    await enqueue(store, 8)
+    await enqueue(store, 8, "x" * size)
 
     assert redis.count_calls("wait") == waits
 

@@ -8,7 +8,7 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from datetime import UTC, datetime
-from itertools import pairwise
+from itertools import islice, pairwise
 
 import httpx
 import pytest
@@ -181,6 +181,19 @@ async def test_running_clients_lose_no_job_when_sentinel_replaces_a_running_prim
             await eventually(lambda: "+switch-master" in topology.sentinels[0].output(), within_s=30)
 
     assert load.accepted.keys() <= audit_all(promoted.client, QUEUE).records.keys()
+
+
+@pytest.mark.parametrize("topology", ["sentinel"], indirect=True)
+def test_behind_sentinel_one_silent_replica_costs_one_wait(topology: Topology) -> None:
+    wait_for_replicas(topology.primary, 2)
+    with connect_sync(topology.url, retry_s=0.0) as store:
+        store.run(enqueue_job(new_job("echo", queue=QUEUE)))
+        with paused(topology.replicas[0].pid), topology.primary.client.monitor() as monitor:
+            for _ in range(4):
+                store.run(enqueue_job(new_job("echo", queue=QUEUE)))
+            waits = (entry["command"] for entry in monitor.listen() if entry["command"].startswith("WAIT"))
+
+            assert [wait.split()[1] for wait in islice(waits, 4)] == ["2", "1", "1", "1"]
 
 
 def _start_failover(sentinel: redis.Redis) -> bool:

@@ -14,6 +14,8 @@ _MAX_LAG_S = 2
 _NEAR_S = 0.025
 _SLOW_WRITES = 5
 """A replica is distant if it has never confirmed within `_NEAR_S`, and this many writes have waited for it."""
+_BYTES_PER_S = 10_000_000
+"""A large write is slow by its size. It gets this much more time before it counts against a replica."""
 _REPLICA_FIELD = re.compile(r"slave\d+")
 
 
@@ -109,11 +111,11 @@ class Replicas:
         else:
             self.count, self.expires_at = min(self.count, confirmed), time.monotonic() + _RECHECK_S
 
-    def note_delay(self, count: int, seconds: float) -> None:
-        """A write has waited this long for `count` replicas."""
+    def note_delay(self, count: int, seconds: float, size: int) -> None:
+        """A write of `size` bytes has waited this long for `count` replicas."""
         if seconds < _NEAR_S:
             self.near, self._slow_writes = max(self.near, count), 0
-        elif self.near < count == self.count:
+        elif self.near < count == self.count and seconds >= _NEAR_S + size / _BYTES_PER_S:
             self._slow_writes += 1
             if self._slow_writes >= _SLOW_WRITES:
                 self._leave_out(count - 1)

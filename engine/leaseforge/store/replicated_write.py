@@ -144,12 +144,13 @@ class ReplicatedWrite:
             wait_s = max(wait_s, _FULL_WAIT_S)
         if timer := self._timeouts.timer_for(self.call, command, started_at, is_retry=is_retry):
             timer.note_ping()  # a retry has just read INFO
-        # The clock of Redis tells the distance, because a busy client reads late. A large write is slow by its size.
-        is_timed = replicas.near < replicas.count and not timer
+        # The clock of Redis tells the distance, because a busy client reads late.
+        is_timed = replicas.near < replicas.count
         wait = _pack_wait(self.call.keys[0][1], count, wait_s, is_timed)
         for sends_script in (bool(timer and timer.sends_script), True):
             name = ("EVAL", script.text) if sends_script else ("EVALSHA", script.sha)
-            reply, _, *before = yield _Step(_pack((*name, *command)) + wait, 2 + is_timed, timer)
+            request = _pack((*name, *command)) + wait
+            reply, _, *before = yield _Step(request, 2 + is_timed, timer)
             if isinstance(reply, Exception) and suggests_failover(reply):
                 raise reply  # closing the connection ends the WAIT
             confirmed, *after = yield _Step(b"", 1 + is_timed, None, wait_s + _GRACE_S)
@@ -165,7 +166,7 @@ class ReplicatedWrite:
             self._miss = _Miss(confirmed, _read_info((yield _Step(_INFO, 1))))
             raise UnconfirmedWrite(needs_retry=is_first)
         elif is_timed:
-            replicas.note_delay(count, _read_time(*after) - _read_time(*before))
+            replicas.note_delay(count, _read_time(*after) - _read_time(*before), len(request))
         self.is_done = True
 
     def _review_miss(self, miss: _Miss, replicas: Replicas, info: ReplicationInfo) -> None:

@@ -42,6 +42,8 @@ def describe_failover(report: ServerReport, loss: FailoverLoss | None, signals: 
     advice = "Enqueue any missing jobs again."
     if signals.journal.is_on:
         advice = "The journal restores the jobs that reached Postgres. Enqueue any other missing jobs again."
+    if loss and loss.missing_jobs and report.replicas_in_sync is not None and not report.is_wait_refused:
+        advice = f"Clients wait for a replica by default, so most repeated these jobs or got an error. {advice}"
     return Incident(
         "failover",
         f"{title} and lost writes" if is_critical else title,

@@ -90,6 +90,16 @@ def test_the_incident_says_only_what_is_known(loss: FailoverLoss | None, has_jou
 
 
 @pytest.mark.parametrize(
+    ("state", "is_said"),
+    [({"replicas_in_sync": 1}, True), ({}, False), ({"replicas_in_sync": 1, "is_wait_refused": True}, False)],
+)
+def test_the_incident_says_if_clients_have_noticed_the_lost_jobs(state, is_said):
+    incident = describe_failover(replace(HEALTHY, **state), replace(LOSS, missing_jobs={"a": 1}), Signals(), CHECKED)
+
+    assert ("repeated these jobs or got an error" in incident.cause) is is_said
+
+
+@pytest.mark.parametrize(
     ("saved", "titles"), [(0, ["Redis came back empty"]), (1, ["Redis restarted and lost data"]), (2, [])]
 )
 async def test_a_restart_is_an_incident_if_it_loses_jobs(tmp_path, saved, titles):

@@ -8,12 +8,14 @@ import msgspec
 import pytest
 
 from leaseforge import AsyncClient, Client, NewJob, ReplicasUnavailable, StoreFull, named_job
+from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.enqueue import enqueue_job, preview_enqueue
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store import replicas
 from tests.cluster.replicated_redis import replicated_redis, wait_for_replicas
 from tests.cluster.topologies import paused
 from tests.engine.store.any_store import STORE_KINDS, open_store
+from tests.support.proxy import first_tries
 from tests.support.waiting import eventually
 
 READY = "lf:{default}:ready"
@@ -215,6 +217,28 @@ async def test_a_job_that_the_promoted_replica_lacks_is_stored_there(redis, stor
     await enqueue(store, 3)
 
     assert replica.client.zcard(READY) == 4
+
+
+@pytest.mark.parametrize("hint", ["missing script", "failed read"])
+async def test_a_new_primary_is_not_asked_for_the_replicas_of_the_former_one(redis, store, hint):
+    replica = redis.add_replica()
+    await enqueue(store)
+    replica.client.replicaof("NO", "ONE")
+    redis.address.target = ("127.0.0.1", replica.port)
+    if hint == "failed read":
+        with Client(f"redis://127.0.0.1:{replica.port}/0") as client:
+            client.enqueue("echo", durability="local")  # loads the script
+        redis.address.blocks = first_tries()
+        await store.run(get_queue("default"))
+    else:
+        redis.address.cut()
+    requests = []
+    redis.address.blocks = requests.append
+
+    await enqueue(store)
+
+    # A wait that no replica confirms is followed by two INFO commands.
+    assert sum(b"$4\r\nINFO\r\n" in request for request in requests) == 1
 
 
 async def test_a_local_job_shares_no_wait_and_no_error_with_concurrent_jobs(redis):

@@ -41,6 +41,7 @@ class _Step(NamedTuple):
     replies: int
     timer: CallTimer | None = None
     blocks_s: float = 0.0
+    reconnects: bool = False
 
 
 class _Miss(NamedTuple):
@@ -62,6 +63,7 @@ class ReplicatedWrite:
         self.is_done = False
         self._timeouts = timeouts
         self._miss: _Miss | None = None
+        self._lacks_script = False
 
     def may_wait(self, replicas: Replicas) -> bool:
         """Returns False if the primary is known to have no replica that this call waits for."""
@@ -71,9 +73,6 @@ class ReplicatedWrite:
         """Makes one try on a blocking connection. Raises UnconfirmedWrite, and the errors of redis-py."""
         steps = self._try(replicas, started_at, is_retry)
         try:
-            if self._miss:
-                connection.disconnect()
-                connection.connect()
             step = next(steps)
             while True:
                 step = steps.send(_run_step(connection, step))
@@ -100,9 +99,6 @@ class ReplicatedWrite:
     async def _arun_steps(self, connection: Any, limit: asyncio.Timeout, steps: _Steps) -> None:
         loop = asyncio.get_running_loop()
         try:
-            if self._miss:
-                await connection.disconnect(nowait=True)
-                await connection.connect()
             step = next(steps)
             while True:
                 if step.timer:
@@ -125,8 +121,8 @@ class ReplicatedWrite:
 
     def _try(self, replicas: Replicas, started_at: float, is_retry: bool) -> _Steps:
         """All steps use one connection. So INFO describes the server that has the write, and WAIT counts that write."""
-        if is_retry or time.monotonic() >= replicas.expires_at:
-            info = _read_info((yield _Step(_INFO, 1)))
+        if is_retry or self._lacks_script or time.monotonic() >= replicas.expires_at:
+            info = _read_info((yield _Step(_INFO, 1, reconnects=self._lacks_script or self._miss is not None)))
             if info.is_replica:  # it will refuse the write; another connection must not store it without a wait
                 yield from self._write_and_wait(replicas, 1, started_at, is_retry)
                 return
@@ -146,16 +142,18 @@ class ReplicatedWrite:
             timer.note_ping()  # a retry has just read INFO
         # The clock of Redis tells the distance, because a busy client reads late.
         is_timed = replicas.near < replicas.count
-        wait = _pack_wait(self.call.keys[0][1], count, wait_s, is_timed)
-        for sends_script in (bool(timer and timer.sends_script), True):
-            name = ("EVAL", script.text) if sends_script else ("EVALSHA", script.sha)
-            request = _pack((*name, *command)) + wait
-            reply, _, *before = yield _Step(request, 2 + is_timed, timer)
-            if isinstance(reply, Exception) and suggests_failover(reply):
-                raise reply  # closing the connection ends the WAIT
-            confirmed, *after = yield _Step(b"", 1 + is_timed, None, wait_s + _GRACE_S)
-            if not isinstance(reply, NoScriptError):
-                break
+        sends_script = self._lacks_script or (timer and timer.sends_script)
+        name = ("EVAL", script.text) if sends_script else ("EVALSHA", script.sha)
+        request = _pack((*name, *command)) + _pack_wait(self.call.keys[0][1], count, wait_s, is_timed)
+        reply, _, *before = yield _Step(request, 2 + is_timed, timer)
+        # After these two errors the connection is closed, which ends the WAIT. Both are usual after a failover.
+        if isinstance(reply, NoScriptError) and not sends_script:
+            self._lacks_script = True
+            yield from self._try(replicas, started_at, is_retry)
+            return
+        if isinstance(reply, Exception) and suggests_failover(reply):
+            raise reply
+        confirmed, *after = yield _Step(b"", 1 + is_timed, None, wait_s + _GRACE_S)
         if isinstance(reply, Exception):
             raise reply
         self.reply = reply
@@ -217,6 +215,9 @@ def _may_leave_replies(error: BaseException) -> bool:
 
 
 def _run_step(connection: Any, step: _Step) -> list[Any]:
+    if step.reconnects:
+        connection.disconnect()
+        connection.connect()
     if step.timer:
         with step.timer:
             return send_request(connection, step.request, step.replies, step.timer)
@@ -240,6 +241,9 @@ def _read_late_reply(connection: Any, seconds: float) -> Any:
 
 
 async def _arun_step(connection: Any, step: _Step) -> list[Any]:
+    if step.reconnects:
+        await connection.disconnect(nowait=True)
+        await connection.connect()
     if step.request:
         await connection.send_packed_command([step.request], check_health=False)
     replies: list[Any] = []

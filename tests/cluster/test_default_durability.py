@@ -219,6 +219,19 @@ async def test_a_job_that_the_promoted_replica_lacks_is_stored_there(redis, stor
     assert replica.client.zcard(READY) == 4
 
 
+async def test_a_primary_that_is_demoted_before_the_wait_has_not_accepted_the_job(redis, store):
+    replica = redis.add_replica()
+    await enqueue(store)
+    replica.client.replicaof("NO", "ONE")
+    redis.address.target = ("127.0.0.1", replica.port)
+    redis.primary.client.config_set("replica-read-only", "no")  # so the script runs, as just before a demotion
+    redis.primary.client.replicaof("127.0.0.1", replica.port)
+
+    await enqueue(store)
+
+    assert replica.client.zcard(READY) == 2
+
+
 @pytest.mark.parametrize("hint", ["missing script", "failed read"])
 async def test_a_new_primary_is_not_asked_for_the_replicas_of_the_former_one(redis, store, hint):
     replica = redis.add_replica()

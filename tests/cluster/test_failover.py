@@ -196,6 +196,20 @@ def test_behind_sentinel_one_silent_replica_costs_one_wait(topology: Topology) -
             assert [wait.split()[1] for wait in islice(waits, 4)] == ["2", "1", "1", "1"]
 
 
+@pytest.mark.parametrize("topology", ["sentinel"], indirect=True)
+def test_a_client_that_has_only_read_does_not_write_to_the_former_primary(topology: Topology) -> None:
+    wait_for_replicas(topology.primary, 2)
+    topology.primary.client.config_set("min-replicas-to-write", 0)
+    with connect_sync(topology.url) as store, redis.Redis(*parse_redis_url(topology.url).hosts[0]) as sentinel:
+        store.ping()
+        eventually_sync(lambda: _start_failover(sentinel), within_s=30, every_s=0.2)
+        topology.sentinels[0].wait_for_output("+switch-master")
+
+        job = store.run(enqueue_job(new_job("echo", queue=QUEUE)))
+
+    assert audit_all(topology.promoted().client, QUEUE).records.keys() == {job.id}
+
+
 def _start_failover(sentinel: redis.Redis) -> bool:
     with suppress(redis.ResponseError):  # it has not yet heard from a replica
         return bool(sentinel.execute_command("SENTINEL", "FAILOVER", "jobs"))

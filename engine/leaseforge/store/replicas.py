@@ -1,5 +1,6 @@
 """Decides how many replicas a write waits for."""
 
+import math
 import re
 import time
 from dataclasses import dataclass
@@ -88,6 +89,12 @@ class Replicas:
         self._most_connected = 0
         self._slow_writes = 0
         self._left_out_until = 0.0
+        self._updated_at = -math.inf
+
+    def may_be_replaced(self, info: ReplicationInfo) -> bool:
+        """After SENTINEL FAILOVER, the former primary has no replica to wait for, but accepts writes for seconds."""
+        is_outdated = time.monotonic() >= self._updated_at + _REFRESH_S
+        return self.waits_for_all and is_outdated and bool(info.stream) and not info.replicas
 
     def update(self, info: ReplicationInfo) -> None:
         """Takes the current state of the primary."""
@@ -96,7 +103,7 @@ class Replicas:
             self._stream, self.count, self._left_out_until = info.stream, 0, 0.0
         if addresses != self._addresses:
             self._addresses, self.near = addresses, 0
-        self.is_required = info.has_minimum
+        self.is_required, self._updated_at = info.has_minimum, now
         self._most_connected = max(self._most_connected, len(info.replicas))
         if now < self._left_out_until:
             self.expires_at = self._left_out_until

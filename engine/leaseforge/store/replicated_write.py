@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 import hiredis
-from redis.exceptions import NoScriptError, ResponseError
+from redis.exceptions import NoScriptError, ReadOnlyError, ResponseError
 
 from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.store.call import Call, ReplicaWait
@@ -126,6 +126,8 @@ class ReplicatedWrite:
             if info.is_replica:  # it will refuse the write; another connection must not store it without a wait
                 yield from self._write_and_wait(replicas, 1, started_at, is_retry)
                 return
+            if not is_retry and replicas.may_be_replaced(info):
+                raise UnconfirmedWrite(needs_retry=True)  # new connections ask the Sentinels
             replicas.update(info)
             if self._miss and info.stream and info.stream == self._miss.info.stream:
                 self._review_miss(self._miss, replicas, info)
@@ -178,6 +180,8 @@ class ReplicatedWrite:
     def _accept_refusal(self, replicas: Replicas, error: Exception) -> None:
         if is_retryable(error):
             raise error
+        if str(error).startswith("WAIT cannot be used with replica"):
+            raise ReadOnlyError(str(error)) from error  # the primary was demoted after the script
         if self.call.wait is ReplicaWait.REQUIRED:
             raise StoreUnsuitable(
                 'Redis refuses the command WAIT, which durability "replicated" needs. The primary has the job, '

@@ -7,11 +7,13 @@ from contextlib import aclosing
 import msgspec
 import pytest
 
-from leaseforge import AsyncClient, Client, NewJob, ReplicasUnavailable, StoreFull, named_job
+from leaseforge import AsyncClient, Client, NewJob, ReplicasUnavailable, Schedule, StoreFull, named_job
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.enqueue import enqueue_job, preview_enqueue
+from leaseforge.features.schedules.actions import resume_schedule, run_schedule, save_schedule, skip_next_run
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store import replicas
+from leaseforge.store.async_store import connect
 from tests.cluster.replicated_redis import replicated_redis, wait_for_replicas
 from tests.cluster.topologies import paused
 from tests.engine.store.any_store import STORE_KINDS, open_store
@@ -252,6 +254,23 @@ async def test_a_new_primary_is_not_asked_for_the_replicas_of_the_former_one(red
 
     # A wait that no replica confirms is followed by two INFO commands.
     assert sum(b"$4\r\nINFO\r\n" in request for request in requests) == 1
+
+
+@pytest.mark.parametrize(
+    ("action", "options"),
+    [(run_schedule, {"action_id": "1"}), (skip_next_run, {"action_id": "1"}), (resume_schedule, {})],
+)
+async def test_a_repeated_action_on_a_schedule_waits_although_it_changes_nothing(redis, action, options):
+    redis.add_replica()
+    redis.require_replica()
+    async with connect(redis.url) as store:
+        await store.run(save_schedule("tick", named_job("echo"), Schedule(every=3600)))
+        await store.run(action("tick", **options))
+        redis.primary.client.config_resetstat()
+
+        await store.run(action("tick", **options))
+
+    assert redis.count_calls("wait") == 1
 
 
 async def test_a_local_job_shares_no_wait_and_no_error_with_concurrent_jobs(redis):

@@ -14,7 +14,7 @@ T = TypeVar("T")
 SCRIPTS = ScriptLibrary(files("leaseforge_auth"), base=ENGINE_SCRIPTS, key_types=SCRIPT_KEYS)
 _ENDS_ACCESS = frozenset(
     {
-        *("account_change", "account_declare", "account_delete", "api_token_revoke", "token_spend"),
+        *("account_change", "account_declare", "account_delete", "api_token_revoke"),
         *("oidc_logout", "oidc_sign_in", "session_close", "session_revoke"),
     }
 )

@@ -35,6 +35,10 @@ _OUTAGE_ADVICE = {
         "If this lasts, find the failed primary with CLUSTER NODES and start it. Repeating a request is safe."
     ),
 }
+_REPLICAS_ADVICE = (
+    "Too few Redis replicas are in sync. Check them and min-replicas-to-write. "
+    "Then check whether your change took effect."
+)
 
 log = structlog.get_logger()
 
@@ -65,6 +69,8 @@ def respond(console: Console, request: ConsoleRequest, error: Exception, referen
     status, title, advice = kind.status, kind.title, _advice(error, kind)
     if type(error) is errors.StoreUnavailable:
         advice = _OUTAGE_ADVICE.get(request.app.state.redis_kind, advice)
+    elif isinstance(error, errors.ReplicasUnavailable):
+        advice = _REPLICAS_ADVICE
     if status == HTTPStatus.INTERNAL_SERVER_ERROR:
         log.error(log_events.CONSOLE_PAGE_FAILED, request_id=reference, exc_info=error)
     headers = error_headers(error)

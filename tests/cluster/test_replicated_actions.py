@@ -5,6 +5,7 @@ import subprocess
 from contextlib import contextmanager
 
 import grpc
+import httpx
 import pytest
 
 from leaseforge import AsyncClient, Client, Schedule, Steps, named_job, task
@@ -15,7 +16,7 @@ from leaseforge_auth.scripts import SCRIPTS as AUTH_SCRIPTS
 from tests.cluster.documented_redis import DocumentedRedis
 from tests.cluster.replicated_redis import replicated_redis
 from tests.cluster.topologies import paused
-from tests.console.browsing import words
+from tests.console.browsing import Visitor, words
 from tests.support.leaseforge_processes import ADMIN, LEASEFORGE, PASSWORD, start_api_server, start_gateway
 from tests.support.processes import ProcessGroup
 from tests.support.proxy import never
@@ -152,6 +153,19 @@ def test_a_silent_replica_fails_a_request_unless_it_is_local(site, api):
     assert "idempotency key" in refused.json()["detail"]
 
 
+async def test_the_console_says_that_an_unconfirmed_change_may_have_taken_effect(site, client):
+    client.enqueue("echo")
+    async with httpx.AsyncClient(base_url=site.server.url, timeout=60) as browser:
+        admin = Visitor(browser)
+        await admin.post("/console/login", username=ADMIN, password=PASSWORD)
+        await admin.get("/console/account/password")
+        with paused(site.replica.pid):
+            page = await admin.post("/console/queues/default/resume")
+
+    assert page.status_code == 503
+    assert "check whether your change took effect" in words(page.text)
+
+
 def test_an_enqueue_over_grpc_waits(site, api, processes):
     gateway = start_gateway(processes, site.url("gateway"))
     metadata = [("authorization", api.headers["Authorization"])]
@@ -175,6 +189,19 @@ def test_each_end_of_access_waits(site, api):
     ]:
         with site.expect_wait(script):
             api.request(method, path, json=body).raise_for_status()
+
+
+@pytest.mark.parametrize(
+    ("script", "path"), [("api_token_revoke", "/api/tokens/0123456789abcdef"), ("account_count", "/api/users/gone")]
+)
+def test_a_repeated_deletion_waits_before_it_says_that_the_access_is_gone(site, api, script, path):
+    with site.expect_wait(script):
+        assert api.delete(path).status_code == 404
+
+
+def test_a_silent_replica_does_not_cost_a_program_its_login(site):
+    with site.server.client(site.server.login()) as program, paused(site.replica.pid):
+        assert program.post("/api/auth/refresh").is_success
 
 
 @pytest.mark.parametrize(

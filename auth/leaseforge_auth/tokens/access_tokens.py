@@ -6,6 +6,7 @@ from functools import lru_cache
 
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store.async_store import Store
+from leaseforge.store.call import Call, replicated
 from leaseforge.store.shared_reads import SharedReads
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Role, permissions_of
@@ -52,7 +53,8 @@ class AccessTokens:
         left_s = int(claims.logged_in_at + REFRESHABLE_S - now_s)
         if left_s <= 0:
             raise NotAuthenticated("the login has expired: log in again", had_credential=True)
-        if await self.revoke(claims, now_s=now_s) is not ResultCode.OK:
+        # It waits for no replica: after an error, the caller would have neither the old token nor a new one.
+        if await self._store.run(_spend(claims, now_s)) is not ResultCode.OK:
             raise NotAuthenticated("the token was already refreshed or revoked: log in again", had_credential=True)
         ttl_s = min(self._ttl_s, left_s)
         token = self._keys.issue(
@@ -73,9 +75,13 @@ class AccessTokens:
 
     async def revoke(self, claims: Claims, *, now_s: float) -> ResultCode:
         """Revokes a token. Returns ok, or already_done if it was revoked before."""
-        # Redis remembers it until every server would refuse it as expired, even with a slow clock.
-        left_s = max(1.0, claims.expires_at - now_s + 2 * LEEWAY_S)
-        return await self._store.run(revoke_token(claims.jti, ttl_ms=int(left_s * 1000)))
+        return await self._store.run(replicated(_spend(claims, now_s)))
+
+
+def _spend(claims: Claims, now_s: float) -> Call[ResultCode]:
+    # Redis remembers it until every server would refuse it as expired, even with a slow clock.
+    left_s = max(1.0, claims.expires_at - now_s + 2 * LEEWAY_S)
+    return revoke_token(claims.jti, ttl_ms=int(left_s * 1000))
 
 
 @lru_cache(1024)

@@ -6,9 +6,11 @@ from datetime import datetime
 from msgspec import UNSET, UnsetType
 
 from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.store.call import replicated
 from leaseforge_auth.access.permissions import Role
-from leaseforge_auth.accounts.store import AccountInfo
+from leaseforge_auth.accounts.store import AccountInfo, count_accounts
 from leaseforge_auth.accounts.users import Users, end_date_ms
+from leaseforge_auth.errors import UserNotFound
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.instants import instant, instant_or_none
 
@@ -87,7 +89,11 @@ async def change_user(
 
 async def delete_user(context: ActionContext, users: Users, username: str) -> None:
     """Deletes an account with its sessions and personal tokens. Raises the errors of `Users.delete`."""
-    await _read_target(context, users, username)
+    try:
+        await _read_target(context, users, username)
+    except UserNotFound:
+        # The request may repeat a deletion that no replica has confirmed.
+        await context.store.run(replicated(count_accounts()))
     await users.delete(username, by=context.identity)
 
 

@@ -1,13 +1,14 @@
 -- remove_forwarded: removes follow-ups from the outbox after their own queue stored or refused them
 --
 -- A refusal is counted, and noted in the log of the parent job. A step that waits for the job gets it as the outcome.
+-- Any other refused job is stored as a dead job in this queue.
 --
--- keys guard, meta, counts, outbox
+-- keys guard, meta, counts, ready, running, scheduled, groups, types, wake, outbox
 -- ARGV[1] forwarder text name of the caller, whose turn ends: see read_outbox
 -- ARGV[2...] id text | parent text | refusal text or empty
 -- returns size of the outbox
 -- flags allow-oom
--- uses queue, outbox
+-- uses queue, outbox, unstored_jobs
 local function remove_forwarded(K, A)
   if redis.call('HGET', K.meta, 'forwarder') == A[1] then
     redis.call('HDEL', K.meta, 'forwarder', 'forwarding_until')
@@ -21,13 +22,19 @@ local function remove_forwarded(K, A)
       redis.call('HDEL', K.outbox, id)
       ignore_damage(redis.pcall('ZREM', order_key_of(entry), id))
       if entry.batch then
-        count_member(entry.batch, 'open', refusal ~= '' and 'removed' or nil)
+        count_member(entry.batch, 'open', nil)
       end
       if entry.kind == 'move' then
         changed(id)
       elseif refusal ~= '' then
         refuse_follow_up(origin, refusal)
-        receive_reply(origin, id, failed_outcome('refused', 'refused', refusal))
+        if entry.extra.reply_as then
+          receive_reply(origin, id, failed_outcome('refused', 'refused', refusal))
+        else
+          -- An ordered job would block its key in this queue.
+          entry.extra.order = nil
+          store_as_dead(K, entry.request, entry.extra, 'too_many_queues', entry.queue)
+        end
       elseif entry.kind == 'follow_up' then
         count('forwarded')
       end

@@ -171,6 +171,17 @@ def test_conflict_of_a_member_that_a_task_adds_is_a_dead_job(live_queue, home, k
     assert (dead.reason, {holder.id, dead.id} <= set(live_queue.ready())) == ("batch_conflict", True)
 
 
+def test_member_that_a_task_adds_for_one_queue_too_many_is_dead(live_queue, monkeypatch):
+    batch = start(live_queue, job())
+    member = job("one-too-many", batch=batch, batch_queue="line")
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, follow_ups=(member,))
+    monkeypatch.setattr(limits, "MAX_QUEUES", 1)
+
+    live_queue.run(forward_follow_ups("line"))
+
+    assert live_queue.job(batch).members == Members(completed=1, dead=1)
+
+
 def test_member_with_a_used_idempotency_key_is_dead(live_queue):
     live_queue.add("other", idempotency_key="i")
     member, then = job(idempotency_key="i"), job()

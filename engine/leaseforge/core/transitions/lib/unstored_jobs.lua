@@ -6,6 +6,7 @@
 local CONFLICTS = {
   idempotency_conflict = 'its idempotency key was used for another job',
   batch_conflict = 'it is a duplicate of a job that cannot join its batch',
+  too_many_queues = 'its own queue could not be created',
 }
 
 -- Returns the job `id` if the batch of its duplicate `member` has yet to wait for it.
@@ -27,7 +28,8 @@ local function join_batch(job, member)
   count_member(member.batch_queue .. '/' .. member.batch, nil, 'open')
 end
 
--- Stores `request`, the 6 arguments of `enqueue`, as a dead job. It loses its keys, so that a retry runs it.
+-- Stores `request`, the arguments of `enqueue`, as a dead job. It loses its keys, so that a retry runs it.
+-- `holder` is the job or the queue that the error names.
 local function store_as_dead(K, request, extra, reason, holder)
   local id, job_type = request[1], request[2]
   if id == holder then

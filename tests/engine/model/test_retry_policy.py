@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge import Context, PermanentFailure, Retry, task
+from leaseforge import BadInput, Context, Continue, PermanentFailure, Retry, task
 from leaseforge.model.jobs import Options
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.testing import run_task
@@ -73,3 +73,11 @@ def test_exception_decides_whether_and_when_a_job_is_retried(
 def test_retry_refuses_a_delay_that_is_no_duration(after: Any) -> None:
     with pytest.raises(TypeError, match="seconds or a timedelta"):
         Retry(after=after)
+
+
+def test_continue_waits_for_its_whole_delay() -> None:
+    quarterly = task(name="quarterly")(lambda: Continue(after=timedelta(days=90)))
+
+    assert run_task(quarterly.job()).retry_in == 90 * 86_400
+    with pytest.raises(BadInput, match="at most 10 years"):
+        Continue(after=timedelta(days=4000))

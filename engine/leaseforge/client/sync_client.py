@@ -420,8 +420,7 @@ class Client:
     def set_limits(self, queue: str, /, **limits: Unpack[LimitChanges]) -> None:
         """Changes the given limits of a queue, for all workers together. None resets a limit.
 
-        Call it at a deploy, not in a task. Setting a rate or `burst` lets the next job start at once, even if earlier
-        jobs have used up that rate. It then logs a warning.
+        Setting a rate keeps the debt of earlier jobs. Removing the rate ends it.
         """
         self.run(plans.set_limits(queue, limits))
 

@@ -8,7 +8,7 @@ import msgspec
 
 from leaseforge.model.config import seconds
 from leaseforge.model.errors import BadInput
-from leaseforge.model.schedule import MAX_PREVIEW, Missed, Overlap, build_schedule
+from leaseforge.model.schedule import MAX_PREVIEW, Missed, Overlap, Schedule
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.files import read_payload
 from leaseforge_cli.api_client.output import (
@@ -114,11 +114,9 @@ def show(name: str, queue: str | None, as_json: bool) -> None:
 def preview(cron: str | None, every_seconds: float | None, timezone: str, count: int) -> None:
     """Explain a cron expression or an interval and print its next due times. Needs no server."""
     try:
-        when = build_schedule(cron=cron, every=every_seconds, timezone=timezone)
+        when = Schedule(cron=cron, every=every_seconds, timezone=timezone)
     except BadInput as error:
         raise click.UsageError(str(error)) from error
-    if when.warning:
-        click.echo(f"Warning: {when.warning}. For an interval, use --every.", err=True)
     click.echo(when.description)
     for due in when.next_runs(count):
         click.echo(f"{due:%a %Y-%m-%d %H:%M:%S %Z}")

@@ -49,8 +49,14 @@ def cron_problem(cron: object) -> str | None:
 
 
 def cron_warning(cron: str) -> str | None:
-    """Returns a warning if a step of a valid expression is too large to be the interval that it suggests."""
-    for field, (unit, _, size) in zip(cron.split(), _FIELDS, strict=True):
+    """Returns a warning if a step of a valid expression is too large to be the interval that it suggests.
+
+    With both a day and a weekday, such a step is deliberate: the star in `*/100,1-7` makes both count.
+    """
+    fields = cron.split()
+    if "*" not in (fields[2], fields[4]):
+        fields[2] = fields[4] = "*"
+    for field, (unit, _, size) in zip(fields, _FIELDS, strict=True):
         for match in _STEP.finditer(field):
             if int(match["step"]) > size:
                 return f"{match[0]} does not mean every {match['step']} {unit}s: it matches only its first {unit}"

@@ -1,7 +1,6 @@
 """`Schedule`: the times at which a periodic job runs."""
 
 import time
-import warnings
 from collections.abc import Iterator
 from dataclasses import KW_ONLY, dataclass, fields
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
@@ -52,11 +51,11 @@ class Schedule:
     def __post_init__(self) -> None:
         _clean(self)
         if self.warning:
-            warnings.warn(f"{self.warning}. For an interval, use every=", stacklevel=3)
+            raise BadInput([FieldProblem("cron", f"{self.warning}. Use an interval (every) instead")])
 
     @property
     def warning(self) -> str | None:
-        """Says why the cron expression may not do what it suggests, or None."""
+        """Says why the cron expression does not do what it suggests, or None. New schedules refuse such a one."""
         return cron_warning(self.cron) if self.cron else None
 
     @property
@@ -77,8 +76,8 @@ class Schedule:
         return [from_unix_ms(ms).astimezone(zone) for ms in islice(due_times(self, name, after_ms), count)]
 
 
-def build_schedule(**options: Any) -> Schedule:
-    """Does the same as `Schedule(...)` without Python's warning, for stored schedules and the input of users."""
+def restore_schedule(**options: Any) -> Schedule:
+    """Does the same as `Schedule(...)` for a stored schedule, which may have a `warning`."""
     when = object.__new__(Schedule)
     for field in fields(Schedule):
         object.__setattr__(when, field.name, options.get(field.name, field.default))

@@ -52,12 +52,12 @@ async def test_run_now_says_that_the_previous_job_is_in_the_way(operator: Visito
     assert "mail/digest did not run: its previous job has not finished" in second.text
 
 
-async def test_form_warns_about_a_step_that_is_no_interval_and_saves_it(operator: Visitor) -> None:
+async def test_form_refuses_a_step_that_is_no_interval(operator: Visitor) -> None:
     form = FORM | {"cron": "*/90 * * * *"}
     await operator.get(NEW)
 
     assert "*/90 does not mean every 90 minutes" in (await operator.post("/console/schedule-preview", form)).text
-    assert "Saved mail/digest" in (await operator.submit(NEW, **form)).text
+    assert "*/90 does not mean every 90 minutes" in (await operator.submit(NEW, **form)).text
 
 
 async def test_invalid_field_is_named_and_kept(operator: Visitor) -> None:

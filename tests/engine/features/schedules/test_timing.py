@@ -1,7 +1,6 @@
 """Due times, and the checks of `Schedule` and `@task(schedule=...)`."""
 
 import random
-import warnings
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
@@ -10,6 +9,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from leaseforge import BadInput, Schedule, TaskError, task
+from leaseforge.model.schedule import restore_schedule
 
 
 @pytest.mark.parametrize(
@@ -69,11 +69,11 @@ def test_time_zone_is_kept_under_its_name(typed: Any, name: str) -> None:
     ("cron", "means"),
     [("*/90 * * * *", "0 * * * *"), ("5-50/120 * * * *", "5 * * * *"), ("0 */36 * * *", "0 0 * * *")],
 )
-def test_step_beyond_its_field_warns_and_is_described_as_it_runs(cron: str, means: str) -> None:
-    with pytest.warns(UserWarning, match="does not mean every .* use every=") as caught:
-        when = Schedule(cron)
+def test_step_beyond_its_field_is_refused_and_a_stored_one_is_described_as_it_runs(cron: str, means: str) -> None:
+    with pytest.raises(BadInput, match=r"does not mean every .* Use an interval"):
+        Schedule(cron)
 
-    assert caught[0].filename == __file__
+    when = restore_schedule(cron=cron)
     assert when.description == Schedule(means).description
     assert when.next_runs(after=datetime(2030, 1, 1, tzinfo=UTC)) == Schedule(means).next_runs(
         after=datetime(2030, 1, 1, tzinfo=UTC)
@@ -94,7 +94,7 @@ def test_no_cron_line_raises_anything_but_bad_input() -> None:
         fields = ["*"] * 5
         for position in draw.sample(range(5), draw.randint(1, 2)):
             fields[position] = field()
-        with suppress(BadInput), warnings.catch_warnings(action="ignore"):
+        with suppress(BadInput):
             when = Schedule(" ".join(fields))
             assert when.description
             assert when.next_runs(2)
@@ -146,6 +146,5 @@ def test_task_refuses_a_schedule_that_cannot_run(function: Any, options: dict[st
         ("0 9 1/32 * MON", "and on Monday"),
     ],
 )
-@pytest.mark.filterwarnings("ignore:.*does not mean every")
 def test_description_says_whether_day_and_weekday_must_both_match(cron: str, days: str) -> None:
     assert Schedule(cron).description.endswith(days)

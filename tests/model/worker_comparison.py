@@ -204,7 +204,7 @@ class WorkerComparison(ComparisonBase):
                 words = [str(word) for word in step.rest]
                 for job_id, parent, refusal in zip(words[::3], words[1::3], words[2::3], strict=True):
                     assert bool(refusal) == (self._requests[job_id][1].queue == NOWHERE)
-                    model.forwarded(job_id, parent, refusal)
+                    model.forwarded(self._requests[job_id][1], parent, refusal)
             case "expire_forwarded":
                 target = self._models[step.keys[0][1].removeprefix("lf:{").partition("}")[0]]
                 for scope in target.idem.keys() & set(step.rest):

@@ -1,7 +1,7 @@
 """Keeps the jobs of `enqueue` until the transaction of the default database commits. Works without the app.
 
-Each job is a hook of `on_commit`, so Django drops it at a rollback. Django has no signal after its last hook, and none
-at the end of a block in a TestCase. For these, we wrap two methods of the connection.
+Each job is a hook of `on_commit`, so Django drops it at a rollback. Django has no signal before a commit, after its
+last hook, or at the end of a block in a TestCase. For these, we wrap three methods of the connection.
 """
 
 from collections.abc import Callable, Mapping
@@ -18,6 +18,8 @@ from leaseforge.django.aliases import default_options
 from leaseforge.model.errors import LeaseforgeError, StoreUnavailable
 from leaseforge.tasks.django_connections import find_default_connection, has_database
 
+_FAILED = 3
+"""The status of a Postgres transaction after an error, in both versions of psycopg."""
 _indexes: WeakKeyDictionary[Any, PendingIndex] = WeakKeyDictionary()
 
 
@@ -29,6 +31,7 @@ class Transaction:
         self._needs_capture = needs_capture
         if connection not in _indexes:
             _indexes[connection] = PendingIndex()
+            connection.commit = partial(_commit, connection)
             connection.run_and_clear_commit_hooks = partial(_run_hooks, connection)
             connection.savepoint_commit = partial(_release_savepoint, connection)
         self.index = _indexes[connection]
@@ -107,6 +110,13 @@ def _has_own_savepoint(connection: Any) -> bool:
     return any(savepoint and not block._from_testcase for block, savepoint in blocks)
 
 
+def _commit(connection: Any) -> None:
+    """After an error that the program has caught, Postgres rolls back in silence. Django would still run the hooks."""
+    if _has_failed(connection):
+        _remove_hooks(connection, lambda _: True)
+    type(connection).commit(connection)
+
+
 def _run_hooks(connection: Any) -> None:
     """Runs the hooks in Django's order, and stores neighbouring jobs together. No error skips a job."""
     entries, connection.run_on_commit = connection.run_on_commit, []
@@ -130,13 +140,28 @@ def _run_hooks(connection: Any) -> None:
 
 def _release_savepoint(connection: Any, savepoint: str) -> None:
     """A TestCase never commits. There, the end of the application's outermost block stands for the commit."""
+    if _is_in_test_case(connection) and not _has_own_savepoint(connection) and not _has_failed(connection):
+        # Before the release, because Django rolls back to the savepoint if an eager task raises a DatabaseError.
+        hooks = _remove_hooks(connection, lambda hook: not hook.needs_capture)
+        _raise_first(store_pending([hook.pending for hook in hooks]))
     type(connection).savepoint_commit(connection, savepoint)
-    if not _is_in_test_case(connection) or _has_own_savepoint(connection):
-        return
-    entries = connection.run_on_commit
-    due = {hook: None for _, hook, *_ in entries if isinstance(hook, _Hook) and not hook.needs_capture}
-    connection.run_on_commit = [entry for entry in entries if not isinstance(entry[1], _Hook) or entry[1] not in due]
-    _raise_first(store_pending([hook.pending for hook in due]))
+
+
+def _has_failed(connection: Any) -> bool:
+    info = getattr(connection.connection, "info", None)
+    return getattr(info, "transaction_status", None) == _FAILED
+
+
+def _remove_hooks(connection: Any, accepts: Callable[[_Hook], bool]) -> list[_Hook]:
+    """Takes our hooks from Django. A hook that the caller does not keep drops its job."""
+    removed, kept = [], []
+    for entry in connection.run_on_commit:
+        if isinstance(entry[1], _Hook) and accepts(entry[1]):
+            removed.append(entry[1])
+        else:
+            kept.append(entry)
+    connection.run_on_commit = kept
+    return removed
 
 
 def _raise_first(errors: list[Exception]) -> None:

@@ -10,7 +10,7 @@ from uuid import uuid4
 
 from asgiref.sync import ThreadSensitiveContext, async_to_sync, sync_to_async
 from django.contrib.auth.models import Group
-from django.db import IntegrityError, connection, transaction
+from django.db import DatabaseError, IntegrityError, connection, transaction
 from django.test import TestCase, TransactionTestCase
 
 import leaseforge
@@ -84,6 +84,30 @@ class Cases:
             assert self.note.using(unique="only").enqueue(3).created
 
         assert self.run_notes() == [1, 3]
+
+    def test_job_shares_the_fate_of_its_rows_after_a_caught_database_error(self):
+        with suppress(DatabaseError), transaction.atomic():
+            Group.objects.create(name="staff")
+            job = self.note.enqueue(1)
+            with suppress(DatabaseError):  # Postgres now rolls back, and SQLite commits
+                list(Group.objects.raw("SELECT id FROM missing"))
+
+        assert count_stored([job]) == Group.objects.count() == (connection.vendor == "sqlite")
+
+    def test_database_error_of_an_eager_job_leaves_the_connection_usable(self):
+        Group.objects.create(name="staff")
+        self.enterContext(mock.patch("leaseforge.client.eager_mode.mode", "raise"))
+        self.enterContext(mock.patch("leaseforge.client.url.test_url", None))
+
+        @leaseforge.task(name="create", max_attempts=1)
+        @transaction.atomic
+        def create() -> None:
+            Group.objects.create(name="staff")
+
+        with self.assertLogs("leaseforge"), self.assertRaises(IntegrityError), transaction.atomic():
+            create.enqueue()
+
+        assert Group.objects.count() == 1
 
     def test_client_and_celery_store_at_once(self):
         with rolled_back():

@@ -16,7 +16,7 @@ x-defaults: &defaults
     options: {max-size: 10m, max-file: "5"}
 
 # Shared by the server, the worker and the gateway.
-# Keep stop_grace_period well above the worker's drain time (LEASEFORGE_DRAIN_SECONDS, 30 s).
+# Keep stop_grace_period well above the worker's drain time (LEASEFORGE_DRAIN_SECONDS: 30 s, or an hour for Celery).
 x-process: &process
   <<: *defaults
   init: true

@@ -13,7 +13,15 @@ import msgspec
 
 from leaseforge.core.queries.jobs import job_call
 from leaseforge.core.queries.queues import QueueInfo, read_each
-from leaseforge.features.statistics.history import DAY_S, BucketSize, quantile, read_type_fields, type_statistics_call
+from leaseforge.features.statistics.history import (
+    DAY_S,
+    BucketSize,
+    quantile,
+    read_type_fields,
+    type_statistics_call,
+    without_unfinished_runs,
+)
+from leaseforge.features.workers.model import ReportedJob
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
@@ -102,14 +110,14 @@ def scan_call(queue: str, cursor: bytes = b"0", started_by_ms: int = 0) -> Call[
     return script_call("scan_running", queue, (("cursor", cursor), ("started_by", started_by_ms)), read)
 
 
-def read_running_jobs(listed: Iterable[RunningJob]) -> Plan[list[Job]]:
+def read_running_jobs(listed: Iterable[RunningJob | ReportedJob]) -> Plan[list[Job]]:
     """Reads the records of listed jobs, without payloads. Leaves out those that have ended since."""
     jobs = yield from Pipeline([job_call(job.queue, job.id, content=False) for job in listed])
     return [job for job in jobs if job and job.state is JobState.RUNNING]
 
 
 def get_usual_times(queues: Iterable[str], now: datetime) -> Plan[UsualTimes]:
-    """Reads the run times of the last eight days, so that weekly jobs have one too."""
+    """Reads the run times of successful attempts in the last eight days, so that weekly jobs have one too."""
     names, today = sorted(set(queues)), int(now.timestamp()) // DAY_S
     sums = {name: Counter[str]() for name in names}
     for newest in (today, today - 4):
@@ -118,7 +126,7 @@ def get_usual_times(queues: Iterable[str], now: datetime) -> Plan[UsualTimes]:
             sums[name].update(fields)
     times = {}
     for name in names:
-        for statistics in read_type_fields(sums[name]):
+        for statistics in read_type_fields(without_unfinished_runs(sums[name])):
             median_ms, p95_ms = quantile(statistics.run, 0.5), quantile(statistics.run, 0.95)
             if median_ms is not None and p95_ms is not None:
                 times[name, statistics.type] = UsualTime(median_ms / 1000, p95_ms / 1000)

@@ -28,6 +28,8 @@ from leaseforge.store.leader import elect_leader
 SERIES = ("enqueued", "completed", "failed", "retried", "dead", "recovered", "fenced", "expired", "polled")
 DURATION_CLASSES = 128
 """Four classes for each doubling, so that a slowdown of 20% is visible."""
+_UNFINISHED = "u"
+"""Marks the class of a run time in settle.lua. Servers of 1.6.0 skip such a field."""
 _WIDE_WAIT_CLASSES = 32
 """Stored waits below this class have one class for each doubling. Earlier releases store all waits that way."""
 DAY_S = 86_400
@@ -345,6 +347,11 @@ def _store_call(step: BucketSize, sums: Mapping[tuple[int, str], int | bytes]) -
     return script_call("add_statistics", SYSTEM, args, lambda raw: int(raw), rest)
 
 
+def without_unfinished_runs(fields: Mapping[str, int]) -> dict[str, int]:
+    """Leaves out the run times of attempts that failed, crashed, snoozed or were stopped."""
+    return {field: value for field, value in fields.items() if not field.startswith(f"run:{_UNFINISHED}")}
+
+
 def read_type_fields(fields: Mapping[str, int]) -> list[TypeStatistics]:
     """Turns the fields of a bucket into statistics, sorted by type."""
     by_type: dict[str, dict[str, list[int]]] = defaultdict(
@@ -355,7 +362,7 @@ def read_type_fields(fields: Mapping[str, int]) -> list[TypeStatistics]:
         kind, _, name = field.partition(":")
         if kind in ("wait", "run"):
             number, _, name = name.partition(":")
-            classes = by_type[name][kind]
+            classes, number = by_type[name][kind], number.removeprefix(_UNFINISHED)
             index = int(number) if number.isdecimal() else DURATION_CLASSES
             if kind == "wait" and 0 < index < _WIDE_WAIT_CLASSES:
                 # Spreads the count evenly over four classes. The middle ones get the remainder first.

@@ -67,7 +67,8 @@ end
 
 -- Counts the durations from `times` until now by class, and returns their number. Class c ends at 2^(c/4) ms. The
 -- last has no end. Waits under 1,024 ms take fewer fields: their class c, at most 10, ends at 2^c ms.
-local function count_durations(K, kind, job_type, times)
+-- `mark` stands before the class.
+local function count_durations(K, kind, job_type, times, mark)
   local classes, total, last = {}, 0, 127
   for time, n in pairs(times) do
     local ms, class = NOW - (tonumber(time) or NOW), 0
@@ -78,7 +79,7 @@ local function count_durations(K, kind, job_type, times)
     classes[class], total = (classes[class] or 0) + n, total + n
   end
   for class, n in pairs(classes) do
-    count_type(K, kind .. ':' .. text(class), job_type, n)
+    count_type(K, kind .. ':' .. (mark or '') .. text(class), job_type, n)
   end
   return total
 end

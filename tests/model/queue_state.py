@@ -172,6 +172,7 @@ class QueueState:
         entry = {
             "n": job.attempts, "o": outcome, "w": job.worker, "f": token.partition(".")[0], "s": job.started_at,
             "e": self.now, "k": truncate(kind, 60), "m": truncate(message, 1024), "t": traceback,
+            "b": job.attempts_base,
         }  # fmt: skip
         job.history = [*job.history, entry][-HISTORY:]
 

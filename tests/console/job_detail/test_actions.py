@@ -274,3 +274,14 @@ async def test_crash_of_an_isolated_task_is_not_blamed_on_its_worker(operator: V
     dialog = await operator.text(f"/console/jobs/{job_id}/retry")
     assert "This job crashed its process 4 times" in dialog
     assert "Unless its task is isolated, that kills the worker and interrupts its other jobs." in dialog
+
+
+async def test_attempts_keep_their_numbers_after_manual_retries(operator, store):
+    job_id = await kill_job(store)
+    for _ in range(2):
+        await operator.submit(f"/console/jobs/{job_id}/retry")
+        await settle(store, await claim_next(store, "default"), Outcome.FAIL, error_kind="OSError", max_attempts=1)
+
+    text = await operator.text(f"/console/jobs/{job_id}")
+
+    assert (text.count("Attempt 1 of 1 failed"), text.count("Retried manually")) == (3, 2)

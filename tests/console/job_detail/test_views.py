@@ -1,3 +1,5 @@
+from dataclasses import replace
+
 import pytest
 
 from leaseforge.model.jobs import Job, JobState, LogLine, Members, Options
@@ -88,3 +90,24 @@ def test_attempts_before_a_full_log_say_that_their_lines_were_dropped(lines: int
     events = list_events(job(JobState.DEAD, attempts=2, failures=2, history=history), log, NOW)
 
     assert [event.may_lack_log for event in events[1:]] == expected
+
+
+@pytest.mark.parametrize(
+    ("bases", "replays", "expected"),
+    [
+        ((0, 0, 2, 2, 4, 4), 2, "1 2 retry 1 2 retry 1 2"),
+        ((None, None, None, None), 1, "1 2 retry 1 2"),
+        ((None,) * 6, 2, "? ? ? ? retry 1 2"),
+    ],
+)
+def test_each_run_keeps_the_numbers_of_its_attempts(bases, replays, expected) -> None:
+    history = tuple(
+        replace(attempt(number, "failed", began_s=9, ended_s=8, kind="Timeout"), attempts_base=base)
+        for number, base in enumerate(bases, 1)
+    )
+    fields = {"attempts": len(bases), "attempts_base": len(bases) - 2, "failures": 2, "replays": replays}
+
+    titles = [event.title for event in list_events(job(JobState.DEAD, history=history, **fields), [], NOW)[1:]]
+
+    names = {"failed": "?", "manually": "retry"}
+    assert " ".join(names.get(word := title.split()[1], word) for title in titles) == expected

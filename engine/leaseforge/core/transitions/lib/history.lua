@@ -15,11 +15,11 @@ end
 
 -- Adds the attempt of a running job to its history, and keeps the last 20. Call it before the job loses its token.
 -- `entry` has the outcome `o`, and may have the kind, message and traceback of an error: `k`, `m`, `t`.
--- `p` is the step that raised it.
+-- `p` is the step that raised it. `b` tells the runs between manual retries apart.
 -- A history of the wrong type is replaced.
 local function add_to_history(job, entry)
   entry.n, entry.w, entry.f = int_or_zero(job.attempts), job.worker or '', string.match(job.token or '', '^%d*')
-  entry.s, entry.e = tonumber(job.started_at or '') or NOW, NOW
+  entry.s, entry.e, entry.b = tonumber(job.started_at or '') or NOW, NOW, int_or_zero(job.attempts_base)
   entry.k, entry.m, entry.t = entry.k or '', entry.m or '', entry.t or ''
   local key = record_key(job.id) .. ':history'
   local pushed = redis.pcall('RPUSH', key, cmsgpack.pack(entry))

@@ -155,3 +155,12 @@ async def test_a_known_type_leaves_the_overview_and_its_queue_runs_normally(oper
     await operator.post(f"/console/incidents/{record.id}/mute", length="known")
 
     assert "is failing" not in await operator.text("/console/") + await operator.text("/console/queues")
+
+
+async def test_sentences_about_the_handling_stay_apart(operator: Visitor, store: Store) -> None:
+    path = await open_incident(store)
+    await operator.submit(f"{path}/assign", assignee="operator")
+
+    listed = await operator.submit(f"{path}/mute", length="doubled")
+
+    assert "Assigned to operator. Muted until" in words(listed.text)

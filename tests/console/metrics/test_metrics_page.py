@@ -16,6 +16,7 @@ from leaseforge.store.async_store import Store
 from tests.api.support import expire_jobs, kill_job
 from tests.console.browsing import Visitor, words
 from tests.support.history import plant_runs
+from tests.support.live_queue import LiveQueue
 from tests.support.raw_client import raw_client
 
 
@@ -105,3 +106,13 @@ async def test_switch_never_selects_a_range_that_is_longer_than_the_chart(
 
     assert words(switch).startswith(tabs)
     assert switch.partition('aria-current="true">')[2].startswith(current)
+
+
+async def test_table_lists_a_type_that_only_died_of_crashes(viewer: Visitor, redis_url: str) -> None:
+    with LiveQueue(redis_url, "mail") as queue:
+        job_id = queue.add()
+        queue.claim_one()
+        queue.expire(job_id)
+        queue.sweep(max_recoveries=0)
+
+        assert re.search(r"work 0 .* 100%", await viewer.text("/console/metrics?queue=mail&range=15m"))

@@ -97,7 +97,7 @@ async def test_nonsense_in_the_address_shows_a_list(operator: Visitor, store: St
     [
         ("mail", Rate(1, 3), "5 min"),
         ("mail", Rate(0.1, 1), "11 min"),
-        ("mail", Rate(3, 1), "growing"),
+        ("mail", Rate(3, 1), "unknown"),
         ("mail", Rate(2, 2), "steady"),
         ("mail", Rate(0, 0), "unknown"),
         ("other", Rate(1, 3), "never"),
@@ -110,9 +110,20 @@ def test_time_to_empty(served: str, rate: Rate, text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("recent", "text"), [((None, 700, 650), "unknown"), ((605,), "unknown"), ((500, 550), "growing"), ((), "growing")]
+    ("recent", "text"),
+    [
+        ((500, 550), "growing"),
+        ((500, 550, 605), "growing"),
+        ((None, 700, 650), "unknown"),
+        ((605,), "unknown"),
+        ((), "unknown"),
+        ((0, 0, None), "unknown"),
+        ((0, 0, 605), "unknown"),
+        ((0, 700, 650), "unknown"),
+        ((0, 300, 700), "unknown"),
+    ],
 )
-def test_a_queue_whose_line_falls_is_not_growing(recent, text):
+def test_a_queue_is_growing_only_while_its_backlog_rises(recent, text):
     info = sample.queue("mail", ready=600, oldest_s=60)
 
     assert views.queue_row(info, sample.snapshot(info, sample.worker())).time_to_empty(Rate(3, 1), recent) == text

@@ -8,7 +8,7 @@ from datetime import datetime
 import pytest
 
 from leaseforge import Client, Worker, task
-from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job, restart_job
 from leaseforge.features.workers.stacks import StackStatus, fetch_stack
 from leaseforge.features.workers.stopping import StopState, get_stop_state
 from leaseforge.features.workers.task_info import publish_task_defaults
@@ -151,3 +151,27 @@ def test_a_worker_whose_threads_for_to_thread_are_all_stuck_stops(redis_url):
     with pytest.raises(WorkerStuck):
         worker.wait(60)
     release.set()
+
+
+async def test_stack_has_both_attempts_of_a_job_that_was_restarted_on_the_same_worker(store, redis_url):
+    release, started = threading.Event(), []
+
+    @task
+    def hangs(ctx):
+        started.append(None)
+        release.wait(60)
+
+    worker = await asyncio.to_thread(Worker([hangs], redis_url=redis_url, lease=1, stop_timeout=0).start)
+    try:
+        [job_id] = await enqueue(store, new_job("hangs"))
+        await eventually(lambda: started)
+        await store.run(restart_job(job_id, action_id="again"))
+        await eventually(lambda: len(started) == 2)
+        await until(lambda: the_worker(store, worker.run_id))
+
+        text = (await fetch_stack(store, worker.run_id, job_id, timeout=60)).text
+
+        assert text.count("Attempt with fencing token") == text.count("in hangs\n") == 2
+    finally:
+        release.set()
+        await asyncio.to_thread(worker.stop)

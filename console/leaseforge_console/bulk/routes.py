@@ -32,8 +32,8 @@ from leaseforge.features.bulk.results import (
     count_results,
     count_trial_results,
     find_fast_queues,
-    list_examples,
     list_retrying,
+    read_sample,
 )
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem, TooManyOwnOperations
@@ -60,6 +60,7 @@ from leaseforge_control.actions import bulk as actions
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.bulk_permissions import check_bulk_permission, limit_request
 from leaseforge_control.background.wakeup import WakeupEvent
+from leaseforge_control.jobs.arguments import add_arguments
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.reads.visibility import limit
@@ -310,7 +311,7 @@ async def _render_run(
     is_one_error = operation.order.action in REPLAY_ACTIONS and len(keys) == len(operation.queues) == 1
     if is_one_error and (group := await ctx.store.run(get_error_group(operation.queues[0], keys[0]))):
         risk = views.describe_risk(group, (worker.release for worker in snapshot.workers_of(group.queue)))
-    examples = await ctx.reader.run(list_examples(operation))
+    examples = views.choose_examples(await ctx.reader.run(add_arguments(await ctx.store.run(read_sample(operation)))))
     warnings = await _find_warnings(ctx.store, operation, snapshot)
     if form and form.has("expired"):
         warnings.insert(

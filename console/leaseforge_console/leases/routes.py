@@ -76,9 +76,11 @@ async def list_leases(
 
 @post("/jobs/{job_id:str}/stack", **performs(catalog.JOB_STACK))
 async def show_stack(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
-    """Shows where the job's code is right now."""
-    job, stack = await actions.read_stack(ctx.action, job_id)
-    return await ctx.render_dialog("leases/stack.html", {"job": job, "stack": stack}, PageInfo("Stack", "leases"))
+    """Shows where the job's code is right now. The form names the worker of an ended attempt."""
+    worker = (await ctx.form()).text("worker")
+    job, stack = await actions.read_stack(ctx.action, job_id, worker)
+    page = {"job": job, "stack": stack, "worker": worker}
+    return await ctx.render_dialog("leases/stack.html", page, PageInfo("Stack", "leases"))
 
 
 @get("/jobs/{job_id:str}/restart", **confirms(catalog.JOB_RESTART))

@@ -123,3 +123,9 @@ def find_stop_states(job: Job, snapshot: Snapshot) -> dict[int, StopState]:
 def find_unstopped(job: Job, snapshot: Snapshot) -> StopState | None:
     """Returns the state of an ended attempt whose code is not known to have stopped, or None."""
     return worst_unstopped(find_stop_states(job, snapshot).values())
+
+
+def find_unstopped_worker(job: Job, snapshot: Snapshot) -> str:
+    """Returns the worker of the latest ended attempt whose code is not known to have stopped, or ''."""
+    states = find_stop_states(job, snapshot)
+    return next((each.worker for each in reversed(job.history) if worst_unstopped([states.get(each.fence)])), "")

@@ -1,5 +1,6 @@
 """The worker pages and their actions: quiet, resume, stop, dismiss a crash."""
 
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -7,6 +8,7 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
 
+from leaseforge.features.leases.running import read_running_jobs
 from leaseforge.features.statistics.releases import Release, list_releases
 from leaseforge.features.workers.crashes import list_interrupted_jobs
 from leaseforge.features.workers.leases import get_reported_leases
@@ -25,6 +27,7 @@ from leaseforge_console.tables import TableQuery
 from leaseforge_console.workers import selection_routes, views
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.workers import dismiss_worker, send_command
+from leaseforge_control.jobs.arguments import add_arguments
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -33,8 +36,14 @@ LATEST_CRASHES = 3
 
 async def _details(store: Store, snapshot: Snapshot, info: WorkerInfo) -> views.Worker:
     if info.state is WorkerState.LOST:
-        return views.worker_details(info, snapshot, interrupted=await store.run(list_interrupted_jobs(info)))
-    return views.worker_details(info, snapshot, await store.run(get_reported_leases(info)))
+        found = await store.run(list_interrupted_jobs(info))
+        jobs = await store.run(add_arguments([entry.job for entry in found]))
+        interrupted = [replace(entry, job=job) for entry, job in zip(found, jobs, strict=True)]
+        return views.worker_details(info, snapshot, interrupted=interrupted)
+    leases = await store.run(get_reported_leases(info))
+    running = await store.run(read_running_jobs(entry.job for entry in leases if entry.lease))
+    jobs = await store.run(add_arguments(running))
+    return replace(views.worker_details(info, snapshot, leases), jobs={job.id: job for job in jobs})
 
 
 async def _load_list(store: Store, snapshot: Snapshot) -> tuple[list[views.Worker], list[Release]]:

@@ -9,16 +9,16 @@ from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.jobs import authorize_job
 
 
-async def read_stack(context: ActionContext, job_id: str) -> tuple[Job, JobStack]:
-    """Asks the job's last worker for the stack. That works for an ended job too, while its code runs on.
+async def read_stack(context: ActionContext, job_id: str, worker: str = "") -> tuple[Job, JobStack]:
+    """Asks `worker` for the stack, or else the job's last worker. That works while an ended attempt runs on.
 
     Raises JobNotFound, and InvalidTransition for a job that never ran.
     """
     job = await authorize_job(context, job_id)
-    if not job.worker:
+    if not (worker := worker or job.worker or ""):
         raise InvalidTransition(job_id, job.state, "inspect")
-    context.note(worker=job.worker)
-    return job, await fetch_stack(context.store, job.worker, job_id)
+    context.note(worker=worker)
+    return job, await fetch_stack(context.store, worker, job_id)
 
 
 async def restart_job(

@@ -6,15 +6,16 @@ import pytest
 from msgspec.structs import replace
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.worker import Outcome, progress_call
+from leaseforge.core.transitions.job_actions import cancel_job, restart_job
+from leaseforge.core.transitions.worker import Outcome, exchange_call, progress_call
+from leaseforge.features.statistics.history import get_type_statistics
 from leaseforge.features.workers.model import ReportedJob
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.features.workers.stacks import JobStack, StackStatus
 from leaseforge.model.keys import SYSTEM, queue_key
 from leaseforge.model.retry_policy import Continue, revision_of
 from leaseforge_control.actions import leases
-from tests.api.support import RUN_ID, claim_job, claim_next, settle, worker_report
+from tests.api.support import RUN_ID, claim_job, claim_next, roll_up_now, settle, worker_report
 from tests.console.browsing import hidden_fields, live_regions, words
 from tests.support.raw_client import raw_client
 from tests.support.waiting import eventually
@@ -165,3 +166,46 @@ async def test_stack_shows_and_copies_control_characters_as_escapes(operator, st
     assert html.unescape(copied) == 'in "load"\n  \\u001b[2J\\u202e<b>'
     assert r"\u001b[2J\u202e<b>" in words(page)
     assert not re.search("[\x1b\u202e]", page)
+
+
+async def test_stack_of_an_ended_attempt_comes_from_its_own_worker(operator, store, monkeypatch):
+    async def fetch_stack(_store, worker_id, _job_id):
+        return JobStack(StackStatus.OK, f"stack from {worker_id}", datetime.now(UTC))
+
+    monkeypatch.setattr(leases, "fetch_stack", fetch_stack)
+    job = await claim_job(store)
+    path = f"/console/jobs/{job.id}/stack"
+    await store.run(restart_job(job.id, action_id="one"))
+    await report(store, abandoned=(ReportedJob(job.id, job.queue, job.type, job.fence, 0),), abandoned_count=1)
+    [again] = (await store.run(exchange_call("default", run_id="next", number=1, lease_ms=60_000, want=1))).claimed
+
+    dialog = (await operator.submit(LEASES, path)).text
+
+    assert f"stack from {RUN_ID}" in dialog
+    assert "Restart job" not in dialog
+    assert f"stack from {RUN_ID}" in (await operator.post(path, hidden_fields(dialog, path))).text
+    assert "stack from next" in (await operator.submit(f"/console/jobs/{job.id}", path)).text
+    await settle(store, again, Outcome.COMPLETE)
+    assert f"stack from {RUN_ID}" in (await operator.submit(f"/console/jobs/{job.id}", path)).text
+
+
+@pytest.mark.parametrize("outcome", [Outcome.CANCELLED, Outcome.FAIL, Outcome.SNOOZE, Outcome.COMPLETE])
+async def test_usual_time_comes_only_from_successful_attempts(viewer, store, redis_url, outcome):
+    ended, _ = await claim_job(store), await claim_job(store)
+    with raw_client(redis_url) as raw:
+        raw.hincrby(queue_key("default", f"job:{ended.id}"), "started_at", -72_000)
+        await settle(store, ended, outcome, delay_ms=60_000)
+        await roll_up_now(store, raw, "default")
+    [statistics] = await store.run(get_type_statistics("default", seconds=3600))
+
+    assert ("usually 1 min" in await viewer.text(LEASES)) is (outcome is Outcome.COMPLETE)
+    assert sum(statistics.run) == 1
+
+
+async def test_restart_dialogs_show_arguments_and_worker(operator, store):
+    job = await claim_job(store)
+
+    assert f"Job echo, a 1 Id {job.id}" in (text := await operator.text(f"/console/jobs/{job.id}/restart"))
+    assert f"Worker {RUN_ID}" in text
+    answer = await operator.post("/console/operations", action="restart", q="state:running", all="1")
+    assert "Examples echo a 1" in await operator.text(answer.headers["location"])

@@ -1,3 +1,4 @@
+import re
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Any
@@ -23,6 +24,7 @@ from leaseforge_console.workers import views
 from tests.api.support import RUN_ID, claim_job, report_worker, worker_report
 from tests.console import sample
 from tests.console.browsing import Visitor, words
+from tests.support.live_queue import LiveQueue
 from tests.support.raw_client import raw_client
 
 
@@ -292,3 +294,19 @@ async def test_worker_of_all_queues_also_serves_one_that_it_has_not_found_yet(vi
 
     for path in ("", "/queues", "/queues/brand-new", "/workers"):
         assert "No worker" not in await viewer.text(f"/console{path}")
+
+
+async def test_jobs_show_their_arguments_and_the_worker_that_took_over(
+    operator: Visitor, viewer: Visitor, store: Store, redis_url: str
+) -> None:
+    job_id = await running_worker(store)
+    assert "echo a 1" in await operator.text("/console/workers/tester")
+    assert f"echo {job_id[:8]}" in await viewer.text("/console/workers/tester")
+    await store.run(record_crash("here", 1, 137, ""))
+    with LiveQueue(redis_url, "default") as queue:
+        queue.expire(job_id)
+        queue.sweep()
+        queue.claim(1, run_id="there-7-0123456789")
+
+        assert re.search("echo a 1 .* Running on there:7", await operator.text("/console/workers"))
+        assert f"echo {job_id[:8]}" in await viewer.text("/console/workers")

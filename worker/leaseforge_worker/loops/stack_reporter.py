@@ -37,6 +37,12 @@ class StackReporter:
     def _run(self, job_ids: Sequence[str]) -> None:
         with suppress(StoreError):
             for job_id in job_ids:
-                job = next((job for job in self._jobs() if job.claim.id == job_id), None)
-                text = "" if job is None else self._format_stack(job)
-                self._store.run(save_stack_call(self._run_id, job_id, text))
+                self._store.run(save_stack_call(self._run_id, job_id, self._format_attempts(job_id)))
+
+    def _format_attempts(self, job_id: str) -> str:
+        """After a restart or a timeout, an ended attempt can run on beside the next one."""
+        stacks = {job.claim.fence: self._format_stack(job) for job in self._jobs() if job.claim.id == job_id}
+        running = sorted((fence, stack) for fence, stack in stacks.items() if stack)
+        if len(running) == 1:
+            return running[0][1]
+        return "\n\n".join(f"Attempt with fencing token {fence}\n{stack}" for fence, stack in running)

@@ -25,10 +25,10 @@ FAST_STARTS = 3
 _STATES = (JobState.DEAD, JobState.COMPLETED, JobState.RUNNING, JobState.RETRYING, JobState.READY, JobState.SCHEDULED)
 
 
-def list_examples(operation: BulkOperation) -> Plan[list[Job]]:
-    """Returns the first jobs that their search fields or tags tell apart."""
+def read_sample(operation: BulkOperation) -> Plan[list[Job]]:
+    """Reads the first jobs of an operation, without payloads."""
     jobs = yield from Pipeline([job_call(job.queue, job.id, content=False) for job in operation.sample])
-    return list({job.search or job.tags: job for job in jobs if job and (job.search or job.tags)}.values())
+    return [job for job in jobs if job]
 
 
 def list_retrying(operation: BulkOperation) -> Plan[tuple[list[Job], bool]]:

@@ -72,7 +72,10 @@
   });
   dialog.addEventListener("submit", () => (isSubmitted = true), true);
   // A download leaves the page as it is.
-  dialog.addEventListener("submit", ({ target }) => target.method === "get" && dialog.close());
+  dialog.addEventListener("submit", ({ target }) => !target.matches("[hx-get], [hx-post]") && dialog.close());
+  document.addEventListener("htmx:after:request", ({ detail: { ctx } }) => {
+    if (ctx.hx?.redirect && ctx.request.method === "GET" && dialog.contains(ctx.sourceElement)) dialog.close();
+  });
   dialog.addEventListener("close", () => {
     // This event comes later than the closing. The next dialog may be open by then.
     if (dialog.open) return;

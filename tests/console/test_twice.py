@@ -46,6 +46,7 @@ CHANGE_NOTHING = {
     "/console/keys": "a cookie",
     "/console/jobs/{job_id}/edit": "shows what would change",
     "/console/jobs/{job_id}/reveal": "only writes to the audit log",
+    "/console/export/secrets.jsonl": "only writes to the audit log",
     "/console/jobs/{job_id}/stack": "shows what the worker answers",
     "/console/schedule-preview": "shows the next runs",
 }
@@ -89,6 +90,7 @@ SETUP_FORMS: Sequence[tuple[str, str, dict[str, str]]] = (
 UNLINKED = (
     "/console/operations/new?action=retry&q=queue:dead state:dead",
     "/console/views/new?q=type:echo",
+    "/console/export?q=queue:ready&format=jsonl&secrets=1",
     "/console/selected-queues?action=pause&queue=ready",
     "/console/selected-queues?action=resume&queue=held",
     "/console/selected-workers?action=quiet&all=1",

@@ -2,7 +2,7 @@
 
 import tempfile
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC
 from functools import partial
 from typing import IO
@@ -18,11 +18,12 @@ from leaseforge_cli.api_client.files import open_input, read_lines
 from leaseforge_cli.api_client.output import count_of, progress_bar
 from leaseforge_cli.commands.import_file import MAX_LINE_LENGTH, is_future, read_job, read_objects
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
-from leaseforge_control.jobs.exported_job import ExportedJob, import_job
+from leaseforge_control.jobs.exported_job import DELETED_BEFORE, ExportedJob, import_job
 
 MAX_PROBLEMS = 20
 """Invalid lines that are named, and lines that are named for each warning."""
 _MAX_KINDS_OF_WARNINGS = 100
+_IDS_IN_COMMAND = 100
 _REQUEST_BYTES = 4 * 1024 * 1024
 _ADVICE: dict[int, str] = {
     ExitCode.NOT_PERMITTED: "use a token that may enqueue these jobs, or remove their lines",
@@ -33,7 +34,7 @@ _ADVICE: dict[int, str] = {
 
 @click.command("import")
 @click.argument("file", metavar="FILE | -")
-@click.option("--skip-masked", is_flag=True, help="leave out jobs whose payload has masked secrets")
+@click.option("--skip-masked", is_flag=True, help="leave out jobs with masked secrets")
 def import_jobs(file: str, skip_masked: bool) -> int:
     """Enqueue the jobs of an export again. Export them in the console as "JSON Lines with payloads".
 
@@ -62,16 +63,16 @@ def _check_lines(lines: Iterable[str], checked: IO[bytes], *, skip_masked: bool)
         try:
             if (job := read_job(text, partial(_warn, warnings, number))) is None:
                 continue
-            if job.payload_masked and skip_masked:
-                _report(number, "skipped: the payload is masked")
+            if job.is_masked and skip_masked:
+                _report(number, f"skipped: {'the payload' if job.payload_masked else 'a tag'} is masked")
                 continue
             import_job(job, created_by=None)
         except BadInput as error:
             invalid += 1
             if invalid <= MAX_PROBLEMS:
                 _report(number, str(error))
-            if job and job.payload_masked:
-                advice = "; --skip-masked leaves out masked payloads"
+            if job and job.is_masked:
+                advice = '; export with "Include secrets, for import", or leave out masked jobs with --skip-masked'
         else:
             order = (job.order or limits.MAX_ORDER) if job.ordered else 0
             checked.write(b"%d %d %b\n" % (number, order, msgspec.json.encode(job)))
@@ -87,7 +88,7 @@ def _check_lines(lines: Iterable[str], checked: IO[bytes], *, skip_masked: bool)
 def _send_jobs(client: ApiClient, checked: IO[bytes], total: int) -> Counter[str]:
     """Returns the number of jobs with each outcome. Raises CommandFailed."""
     outcomes: Counter[str] = Counter()
-    due_times = []
+    due_times, deleted = [], []
     with progress_bar(total) as bar:
         for jobs in _group_jobs(checked):
             try:
@@ -100,13 +101,24 @@ def _send_jobs(client: ApiClient, checked: IO[bytes], total: int) -> Counter[str
                 outcomes[result["outcome"]] += 1
                 if result["detail"]:
                     _report(number, f"not imported: {result['detail']}")
+                if result["detail"] == DELETED_BEFORE:
+                    deleted.append(result["id"])
                 if result["outcome"] == ResultCode.CREATED and job.due_at and is_future(job.due_at):
                     due_times.append(job.due_at)
             bar.update(len(jobs))
+    if deleted:
+        _print_restore_commands(list(dict.fromkeys(deleted)))
     if due_times:
         last = max(due_times).astimezone(UTC)
         click.echo(f"{count_of(len(due_times), 'job')} scheduled, the last for {last:%Y-%m-%d %H:%M} UTC", err=True)
     return outcomes
+
+
+def _print_restore_commands(ids: Sequence[str]) -> None:
+    click.echo(f"To restore {count_of(len(ids), 'deleted job')}, run:", err=True)
+    for start in range(0, len(ids), _IDS_IN_COMMAND):
+        click.echo(printable(f"  leaseforge jobs restore {' '.join(ids[start : start + _IDS_IN_COMMAND])}"), err=True)
+    click.echo("A job that was dead is then dead again. To run it, use `leaseforge jobs retry` with its id.", err=True)
 
 
 def _group_jobs(checked: IO[bytes]) -> Iterator[dict[int, ExportedJob]]:

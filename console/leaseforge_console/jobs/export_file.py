@@ -1,4 +1,4 @@
-"""Writes jobs as CSV (RFC 4180) or JSON Lines, with masked payloads and results.
+"""Writes jobs as CSV (RFC 4180) or JSON Lines, with masked secrets unless the file is for an import.
 
 Spreadsheets run cells that start with `=`, `+`, `-` or `@`, so such text gets a leading apostrophe. Some locales split
 cells at `;` even inside quotes, so the same applies after `;` and line ends.
@@ -26,7 +26,7 @@ from leaseforge_console.filters import iso
 from leaseforge_console.jobs.export_limits import SessionEnded, while_signed_in
 from leaseforge_control.jobs.exported_job import export_options
 from leaseforge_control.jobs.offload import content_size, run_sized
-from leaseforge_control.masking import MaskedText, masked_tag, shown
+from leaseforge_control.masking import MaskedText, has_secret, masked_tag, shown
 
 MAX_JOBS = 100_000
 MAX_JOBS_WITH_PAYLOADS = 10_000
@@ -80,6 +80,25 @@ COLUMNS: Mapping[str, Callable[[Job], Value]] = {
 CONTENTS = ("content_type", "payload", "payload_base64", "payload_masked", "result", "result_base64", "result_masked")
 
 
+def max_jobs(*, with_content: bool) -> int:
+    """Returns the number of jobs after which a file is cut."""
+    return MAX_JOBS_WITH_PAYLOADS if with_content else MAX_JOBS
+
+
+async def count_masked(store: Store, query: JobQuery) -> tuple[int, int]:
+    """Counts the jobs of a file with payloads, and those of them that cannot be imported if it is masked."""
+    exported = masked = 0
+    async for jobs in export_jobs(store, query, with_content=True, limit=MAX_JOBS_WITH_PAYLOADS):
+        for job in jobs[: MAX_JOBS_WITH_PAYLOADS - exported]:
+            exported += 1
+            masked += await run_sized(len(job.payload or b""), _is_masked, job)
+    return exported, masked
+
+
+def _is_masked(job: Job) -> bool:
+    return shown(job.payload, job.content_type).is_masked or any(map(has_secret, job.tags))
+
+
 async def write_file(
     store: Store,
     query: JobQuery,
@@ -87,11 +106,15 @@ async def write_file(
     format: Format,
     with_content: bool,
     has_ended: Callable[[], Awaitable[bool]],
+    with_secrets: bool = False,
     excel: Excel | None = None,
 ) -> AsyncIterator[bytes]:
-    """Yields the file in chunks. If it is incomplete, its last line says why."""
+    """Yields the file in chunks. If it is incomplete, its last line says why.
+
+    `with_secrets` leaves payloads and tags unmasked. Results stay masked, because an import ignores them.
+    """
     write: Writer = partial(_csv_line, excel=excel) if format is Format.CSV else _json_line
-    limit = MAX_JOBS_WITH_PAYLOADS if with_content else MAX_JOBS
+    limit = max_jobs(with_content=with_content)
     names = [*COLUMNS, *(CONTENTS if with_content else ())]
     if format is Format.CSV:
         yield (codecs.BOM_UTF8 if excel else b"") + write({name: name for name in names})
@@ -104,7 +127,9 @@ async def write_file(
                 yield b"".join([write(_values(job, format)) for job in fitting])
             else:
                 for job in fitting:
-                    yield await run_sized(content_size(job), _line_with_content, job, format, write)
+                    yield await run_sized(
+                        content_size(job), _line_with_content, job, format, write, reveal=with_secrets
+                    )
             if len(fitting) < len(jobs):
                 yield _truncation_line(names, limit, format, write, "there are more")
                 return
@@ -117,15 +142,17 @@ def _values(job: Job, format: Format) -> dict[str, Value]:
     return values | export_options(job) if format is Format.JSONL else values
 
 
-def _line_with_content(job: Job, format: Format, write: Writer) -> bytes:
-    values = _values(job, format) | _contents(job)
+def _line_with_content(job: Job, format: Format, write: Writer, *, reveal: bool) -> bytes:
+    values = _values(job, format) | _contents(job, reveal=reveal)
+    if reveal:
+        values["tags"] = list(job.tags)
     if job.payload is None and format is Format.JSONL:
         del values["payload"]  # an import must not take a lost payload for null
     return write(values)
 
 
-def _contents(job: Job) -> dict[str, Value]:
-    payload, result = shown(job.payload, job.content_type), shown(job.result)
+def _contents(job: Job, *, reveal: bool) -> dict[str, Value]:
+    payload, result = shown(job.payload, job.content_type, reveal=reveal), shown(job.result)
     return {"content_type": job.content_type, **_content("payload", payload), **_content("result", result)}
 
 

@@ -9,10 +9,12 @@ from leaseforge.features.search.export import export_jobs
 from leaseforge.model.jobs import Enqueued, Job, JobState, NewJob, ResultCode
 from leaseforge.model.payloads import sort_keys
 from leaseforge.model.query import JobQuery
+from leaseforge.store.async_store import Store
 from leaseforge_auth.access.jobs import may_read_payload
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.enqueue import enqueue_jobs
 from leaseforge_control.actions.task_access import authorize_jobs
+from leaseforge_control.jobs.exported_job import DELETED_BEFORE
 from leaseforge_control.jobs.offload import run_sized
 from leaseforge_control.masking import shown
 
@@ -42,21 +44,34 @@ async def import_jobs(context: ActionContext, jobs: Sequence[NewJob]) -> list[Im
             for position in positions.pop(stored.id, ()):
                 results[position] = await _compare(context, jobs[position], stored)
     new_jobs = [jobs[first] for first, *_ in positions.values()]
-    for job, enqueued in zip(new_jobs, await enqueue_jobs(context, new_jobs) if new_jobs else (), strict=True):
+    answers = await enqueue_jobs(context, new_jobs) if new_jobs else ()
+    deleted = await _find_deleted(context.store, [each.id for each in answers if each.answer is ResultCode.DUPLICATE])
+    for job, enqueued in zip(new_jobs, answers, strict=True):
         first, *copies = positions[job.id]
-        results[first] = _describe(job, enqueued)
+        results[first] = _describe(job, enqueued, is_deleted=(job.queue, job.id) in deleted)
         for position in copies:
             is_refused = results[first].outcome is ResultCode.REFUSED
             results[position] = results[first] if is_refused else await _compare(context, jobs[position], job)
     return [results[position] for position in range(len(jobs))]
 
 
-def _describe(job: NewJob, enqueued: Enqueued) -> ImportResult:
+async def _find_deleted(store: Store, ids: Sequence[str]) -> set[tuple[str, str]]:
+    """Returns queue and id of the deleted jobs. Their idempotency keys still make an import a duplicate."""
+    if not ids:
+        return set()
+    query = JobQuery().narrow(id=ids, state=JobState.DELETED)
+    pages = export_jobs(store, query, with_content=False, limit=2 * len(ids))
+    return {(job.queue, job.id) async for jobs in pages for job in jobs}
+
+
+def _describe(job: NewJob, enqueued: Enqueued, *, is_deleted: bool) -> ImportResult:
     if enqueued.answer is ResultCode.REFUSED:
         detail = f"it was imported with other content in the last 24 h; {_ADVICE}"
         return ImportResult(enqueued.id, ResultCode.REFUSED, detail)
     if enqueued.id != job.id:
         return ImportResult(enqueued.id, ResultCode.REFUSED, f"the unfinished job {enqueued.id} has its unique key")
+    if is_deleted:
+        return ImportResult(job.id, ResultCode.REFUSED, DELETED_BEFORE)
     return ImportResult(enqueued.id, enqueued.answer)
 
 

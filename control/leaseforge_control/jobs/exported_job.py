@@ -13,7 +13,10 @@ from leaseforge.model.json_depth import check_json_depth
 from leaseforge.model.redaction import MASK
 from leaseforge.model.validation import JSON, is_job_id, new_job
 from leaseforge_control.copied_masks import check_no_masked_tag, has_copied_mask
+from leaseforge_control.masking import ANY_MASK
 
+DELETED_BEFORE = "it was imported before, and that job was deleted: restore it"
+"""Why a repeated import refuses a job."""
 # Another value would make a repeated import store its jobs again.
 _NAMESPACE = uuid.UUID("6d1f5c0e-8a3b-4f47-9c52-2b7e0d94a1c3")
 _DAY_S = 86_400
@@ -55,6 +58,11 @@ class ExportedJob(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults
     ordered: bool = False
     order: Annotated[int | None, Meta(description="The job's number in the line of its key. Default: the end.")] = None
     cost: float | None = None
+
+    @property
+    def is_masked(self) -> bool:
+        """True if the export has masked a secret in its payload or in a tag."""
+        return self.payload_masked or any(map(ANY_MASK.search, self.tags))
 
 
 def export_options(job: Job) -> dict[str, Any]:

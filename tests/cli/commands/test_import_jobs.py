@@ -46,13 +46,13 @@ KEPT = [
 ]
 
 
-async def export(redis_url, queue):
+async def export(redis_url, queue, **options):
     async def has_ended():
         return False
 
     async with connect(redis_url) as store:
         query = parse_query(f"queue:{queue}").narrow(state=JobState)
-        chunks = write_file(store, query, format=Format.JSONL, with_content=True, has_ended=has_ended)
+        chunks = write_file(store, query, format=Format.JSONL, with_content=True, has_ended=has_ended, **options)
         return b"".join([chunk async for chunk in chunks])
 
 
@@ -113,6 +113,37 @@ async def test_an_ordered_job_without_a_number_arrives_last(run, api, api_store)
 
     with LiveQueue(api.redis_url, "cli.last") as queue:
         assert [job.cost for job in map(queue.job, queue.ready()[2:])] == [second["cost"], first["cost"]]
+
+
+async def test_jobs_with_secrets_come_back_whole_from_a_file_that_includes_them(run, api, api_store):
+    contents = [({"password": "hunter2"}, {}), ({"n": 1}, {"tags": ["token:hunter2hunter2"]}), ({"n": 2}, {})]
+    contents.append((b"password=hunter2", {"content_type": "text/plain"}))
+    jobs = [new_job("echo", payload, queue="cli.secrets", **fields) for payload, fields in contents]
+    api_store.run(enqueue_jobs(jobs))
+    masked, whole = [await export(api.redis_url, "cli.secrets", with_secrets=each) for each in (False, True)]
+
+    assert "Include secrets, for import" in run("jobs", "import", "-", stdin=masked).err
+    assert run("jobs", "import", "--skip-masked", "-", stdin=masked).out == "imported 1 of 1 job\n"
+    assert run("jobs", "import", "-", stdin=whole).out == "imported 3 of 4 jobs; 1 imported before\n"
+    for job in jobs:
+        new = api_store.run(get_job(imported_id(job.id)))
+        assert (new.payload, new.tags) == (job.payload, job.tags)
+
+
+def test_a_repeated_import_refuses_deleted_jobs_and_prints_how_to_restore_them(run, api_store):
+    old_ids = [str(uuid4()) for _ in range(3)]
+    lines, deleted = [line(id=old_id) for old_id in old_ids], [imported_id(old_id) for old_id in old_ids[:2]]
+    import_lines(run, *lines)
+    run("jobs", "delete", "--yes", *deleted)
+
+    again = import_lines(run, *lines)
+
+    assert (again.code, again.out) == (ExitCode.CONFLICT, "imported 0 of 3 jobs; 1 imported before\n")
+    assert "line 2: not imported: it was imported before, and that job was deleted" in again.err
+    [command] = [text.split() for text in again.err.splitlines() if text.startswith("  leaseforge ")]
+    assert run(*command[1:]).code == 0
+    assert [api_store.run(get_job(job_id)).state for job_id in deleted] == ["ready"] * 2
+    assert import_lines(run, *lines).code == 0
 
 
 def test_the_new_id_is_the_same_in_every_release():

@@ -27,8 +27,8 @@ from leaseforge_auth.audit.search import Filter, search
 from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_console.jobs import export_file, export_limits
 from leaseforge_console.jobs.export_file import COLUMNS, CONTENTS
-from tests.api.support import claim_job, kill_job, settle
-from tests.console.browsing import Visitor, words
+from tests.api.support import claim_job, claim_next, kill_job, settle
+from tests.console.browsing import Visitor, hidden_fields, words
 
 EVIL = ["=cmd|' /C calc'!A0", "+1+1", "-2+3", "@SUM(1)", "\tx", "\rx", "  =1", "\uff1d1"]
 
@@ -297,7 +297,9 @@ async def test_lists_offer_their_own_filter_as_a_file(operator: Visitor, store: 
     assert f"Include payloads Up to {export_file.MAX_JOBS_WITH_PAYLOADS:,} jobs" in words(dialog)
 
 
-async def test_dialog_leads_to_every_format_and_offers_payloads_only_to_their_readers(viewer: Visitor) -> None:
+async def test_dialog_leads_to_every_format_and_offers_payloads_only_to_their_readers(
+    viewer: Visitor, operator: Visitor
+) -> None:
     files = {
         "csv": "jobs.csv?q=a%2Bb",
         "excel": "jobs.csv?excel=commas&q=a%2Bb",
@@ -306,8 +308,9 @@ async def test_dialog_leads_to_every_format_and_offers_payloads_only_to_their_re
     }
 
     for choice, file in files.items():
-        assert (await viewer.get(f"/console/export?q=a%2Bb&format={choice}")).headers["location"].endswith(file)
+        assert (await operator.get(f"/console/export?q=a%2Bb&format={choice}")).headers["location"].endswith(file)
     assert (await viewer.get("/console/export?format=pdf")).status_code == 400
+    assert (await viewer.get("/console/export?format=jsonl&payloads=1")).status_code == 403
     assert "Include payloads" not in await viewer.text("/console/export")
 
 
@@ -393,3 +396,67 @@ async def test_running_exports_are_limited(operator: Visitor, store: Store, monk
     for _ in range(few + 1):
         assert (await operator.client.head("/console/export/jobs.jsonl")).status_code == 200
         assert len(await exported(operator, "jobs.jsonl")) == 5
+
+
+SECRETS = "/console/export/secrets.jsonl"
+
+
+async def test_masked_file_says_first_how_many_jobs_cannot_be_imported(admin, operator, store):
+    await enqueue(store, count=7)
+    await enqueue(store, count=2, payload={"password": "hunter2"})
+    await enqueue(store, tags=("token:hunter2hunter2",))
+    path = "/console/export?format=jsonl&payloads=1"
+
+    with_permission, without = await admin.text(path), await operator.text(path)
+
+    assert "3 of 10 jobs cannot be imported from this file." in with_permission
+    assert "leaseforge jobs import --skip-masked FILE" in with_permission
+    assert ("Include secrets" in with_permission, "Include secrets" in without) == (True, False)
+    assert "you need the permission payloads:reveal" in without
+    assert (await admin.get("/console/export?format=csv&payloads=1&secrets=1")).is_redirect
+
+
+async def test_file_with_secrets_needs_the_permission_a_reason_and_a_post(admin, operator, store):
+    await enqueue(store, payload={"password": "hunter2"}, tags=("token:hunter2hunter2",))
+    await settle(store, await claim_next(store, "mail"), Outcome.COMPLETE, result=b'{"api_key": "of the result"}')
+    dialog = "/console/export?q=queue:mail&format=jsonl&secrets=1"
+    form = hidden_fields((await admin.get(dialog)).text, SECRETS)
+    assert "Include secrets" not in await operator.text("/console/export")
+
+    refused = [
+        await operator.get(dialog),
+        await operator.post(SECRETS, form, reason="moving"),
+        await admin.post(SECRETS, form, reason=" "),
+        await admin.post(SECRETS, form, reason="moving", csrf=False),
+        await admin.get(SECRETS),
+        await admin.get("/console/export/jobs.jsonl?payloads=1&secrets=1"),
+    ]
+    answer = await admin.post(SECRETS, form, reason="moving")
+
+    assert [each.status_code for each in refused] == [403, 403, 422, 403, 405, 400]
+    assert not any("hunter2" in each.text for each in refused)
+    line = json.loads(answer.text)
+    assert (line["payload"], line["tags"]) == ({"password": "hunter2"}, ["token:hunter2hunter2"])
+    assert (line["payload_masked"], line["result"]) == (False, {"api_key": "[masked]"})
+    audit = await admin.text("/console/audit")
+    assert audit.count("admin exported jobs with secrets") == 1
+    assert "operator tried to export jobs with secrets" in audit
+
+
+@pytest.mark.parametrize("choice", ["csv", "csv&payloads=1", "jsonl&payloads=1", "jsonl&secrets=1"])
+@pytest.mark.parametrize("count", [5, 6])
+async def test_dialog_says_when_the_file_will_be_cut(admin, store, monkeypatch, choice, count):
+    monkeypatch.setattr(export_file, "MAX_JOBS", 5)
+    monkeypatch.setattr(export_file, "MAX_JOBS_WITH_PAYLOADS", 5)
+    await enqueue(store, count=count)
+
+    answer = await admin.get(f"/console/export?format={choice}")
+
+    assert ("The file has only the first 5 of 6 jobs." in words(answer.text)) is (count == 6)
+    assert answer.is_redirect is (count == 5 and "secrets" not in choice)
+
+
+async def test_counting_masked_jobs_takes_the_place_of_an_export(admin, monkeypatch):
+    monkeypatch.setattr(export_limits, "MAX_EXPORTS", 0)
+
+    assert (await admin.get("/console/export?format=jsonl&payloads=1")).status_code == 503

@@ -6,11 +6,13 @@ from collections import defaultdict
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.job_actions import delete_job
 from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.model.validation import new_job
 from tests.api.support import expire_jobs
 from tests.console.browsing import live_regions, words
 from tests.console.furnished import furnish
+from tests.support.live_queue import LiveQueue
 from tests.support.raw_client import raw_client
 
 N = r"(\d[\d,]*)"
@@ -88,3 +90,47 @@ async def test_each_count_is_the_same_on_all_pages(admin, store, redis_url):
 
     assert {name: places for name, places in seen.items() if len(set(places.values())) > 1 or len(places) < 2} == {}
     assert [seen[name]["", region] for name, region in (("waiting", "totals"), ("held", "incidents"))] == [21, 17]
+
+
+TROUBLE = {
+    "": r"Waiting 16 .*Scheduled 14 .*Dead 2\b",
+    "/jobs": r"Waiting 16 .*Scheduled 14 .*Dead 2\b",
+    "/jobs?q=type:work": r"Waiting 16 .*Scheduled 14 .*Dead 2\b",
+    "/jobs?q=state:waiting": r"Waiting 16 .* 16 jobs",
+    "/jobs?q=state:waiting+type:work": r"Waiting 16 .* 16 jobs",
+    "/jobs?q=state:waiting+queue:mail": r"Waiting 9 .* 9 jobs",
+    "/jobs?q=state:held": r" 6 jobs",
+    "/jobs?q=state:scheduled": r"Scheduled 14 .* 20 jobs, including 6 ",
+    "/jobs?q=state:deleted": r" 5 jobs",
+    "/queues": r"mail .*No worker runs this queue.* 4 .*overdue.* 9 .*reports .*Paused.* 7 ",
+    "/queues/mail": r"Waiting 9 .*Dead 2 .*Audit 6 .*Scheduled 14 .*Deleted 5",
+    "/queues/reports": r"Waiting 7 ",
+    "/delayed": r"No worker runs mail.* 4 overdue.*All delayed 14 Scheduled 14 .*Held 6",
+    "/delayed?q=type:work": r"All delayed 14 Scheduled 14 .*Held 6",
+    "/failed": r"Broken.* 2 ",
+    "/workers": r"9 jobs are waiting. 4 jobs are overdue",
+}
+
+
+@pytest.mark.slow
+async def test_pages_agree_on_held_paused_overdue_and_deleted_jobs(admin, app, redis_url, subtests):
+    with LiveQueue(redis_url, "mail") as mail, LiveQueue(redis_url, "reports") as reports:
+        for _ in range(2):
+            mail.kill(mail.add())
+        mail.add_many(6, key="acme")
+        mail.run(pause_queue("mail", key="acme", reason="Audit"))
+        mail.add_many(3)
+        mail.add_many(10, delay_ms=86_400_000)
+        for job_id in mail.add_many(4, key="globex", delay_ms=60_000):
+            mail.raw.zincrby(mail.key("scheduled"), -180_000, job_id)
+        for job_id in mail.add_many(5):
+            mail.run(delete_job(job_id))
+        reports.add_many(7)
+        reports.run(pause_queue("reports"))
+    app.state.live.refresh()
+
+    for path, pattern in TROUBLE.items():
+        with subtests.test(path):
+            html = (await admin.get(f"/console{path}")).text
+            assert re.search(pattern, text := words(html.partition("<main")[2].partition("</main>")[0])), text
+            assert re.search("Delayed 14 .*Dead letters 2", live_regions(html)["sidebar"])

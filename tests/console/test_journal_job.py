@@ -9,10 +9,12 @@ import pytest
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.journal.migrate import migrate
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
+from tests.api.support import claim_next, settle
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.engine.features.journal.copies import copy_all
 from tests.engine.features.journal.postgres import PostgresServer
@@ -94,3 +96,19 @@ async def test_while_postgres_is_away_the_page_says_so(
 
     assert page.status_code == 503
     assert "Postgres is not available" in words(page.text)
+
+
+async def test_the_history_filters_by_each_field_and_leaves_out_deleted_jobs(
+    operator: Visitor, store: Store, postgres: PostgresServer, forgotten: str
+) -> None:
+    job = new_job("bill", queue="billing", tags=["vip"], created_by="shop")
+    await store.run(enqueue_job(job))
+    await settle(store, await claim_next(store, "billing"), Outcome.FAIL, error_kind="OSError", max_attempts=1)
+    await copy_all(store, postgres.dsn(), "billing")
+
+    for search in ("queue=billing", "type=bill", "state=dead", "tag=vip", "created_by=shop"):
+        page = (await operator.get(f"/console/jobs/history?{search}")).text
+        assert (job.id in page, forgotten in page) == (True, False), search
+    await operator.submit(f"/console/jobs/{job.id}/delete")
+    await copy_all(store, postgres.dsn(), "billing")
+    assert job.id not in (await operator.get("/console/jobs/history")).text

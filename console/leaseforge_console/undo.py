@@ -16,6 +16,7 @@ from leaseforge_control.actions.queues import PurgeResult
 CAN_UNDO = "You can undo this for 24 hours."
 _CANNOT_UNDO = f"This cannot be undone, because Redis is more than {MEMORY_HIGH:.0%} full."
 MAY_NOT_UNDO = f"You may not be able to undo this, because Redis is more than {MEMORY_HIGH:.0%} full."
+FILLED_UP = "Redis has filled up. Confirm again to delete, possibly for good."
 
 
 async def is_deletion_final(store: Store) -> bool:
@@ -27,6 +28,16 @@ async def deletion_notice(store: Store, *, is_one_job: bool = False) -> str:
     """Returns the sentence of a delete dialog that says whether the jobs can be restored."""
     warning = _CANNOT_UNDO if is_one_job else MAY_NOT_UNDO  # a large deletion can make room for its later jobs
     return warning if await is_deletion_final(store) else CAN_UNDO
+
+
+def notice_fields(notice: str) -> dict[str, str]:
+    """The hidden field with which a dialog says that it has promised Undo."""
+    return {"can_undo": "1"} if notice == CAN_UNDO else {}
+
+
+async def has_become_final(ctx: RequestContext) -> bool:
+    """Returns whether the submitted dialog has promised Undo, and Redis has filled up since."""
+    return (await ctx.form()).has("can_undo") and await is_deletion_final(ctx.store)
 
 
 def undo_fields(operation_id: str) -> dict[str, str]:

@@ -26,6 +26,7 @@ def queue(redis_url):
 
 async def open_dialog(visitor, way, job_id):
     """Returns the address and the HTML of a dialog that deletes the only job."""
+    await visitor.get("/console/jobs")
     path = {"job": f"/console/jobs/{job_id}/delete", "purge": "/console/queues/mail/purge"}.get(way)
     path = path or (await visitor.post(OPERATIONS, action="delete", q="queue:mail", all="1")).headers["location"]
     return path, (await visitor.get(path)).text
@@ -48,7 +49,7 @@ async def test_dialog_says_whether_a_deletion_is_final(operator, store, queue, w
     answer = await confirm(operator, store, path, dialog)
 
     assert answer.is_redirect, words(answer.text)
-    assert ("24 hours" in words(dialog), "cannot be undone" in words(dialog)) == (not is_final, is_final), words(dialog)
+    assert ("24 hours" in words(dialog), "more than 80% full" in words(dialog)) == (not is_final, is_final)
     assert ("Undo" in await operator.text(answer.headers["location"])) is not is_final
     assert (job_id in (await operator.get(DELETED)).text) is not is_final
 
@@ -62,8 +63,10 @@ async def test_deletion_that_has_become_final_is_confirmed_again(operator, store
 
     answer = await confirm(operator, store, path, dialog)
 
-    assert "cannot be undone" in words(answer.text)
+    assert "Redis has filled up" in words(answer.text)
     assert queue.state(job_id) == "ready"
+    assert (await confirm(operator, store, path, answer.text)).is_redirect
+    assert (await operator.get(f"/console/jobs/{job_id}")).status_code == 404
 
 
 async def test_deleted_jobs_leave_the_pages_after_a_day(operator, store, queue):

@@ -295,7 +295,7 @@ async def run_operation(
     if set(view.running_others) - set(form.text("others", limit=10_000).split(",")):
         errors["form"] = "Another operation has started on these jobs. Confirm again to continue."
     if view.is_deletion_final and not form.text("final"):
-        errors["form"] = "Redis has filled up. Confirm again to delete these jobs, possibly for good."
+        errors["form"] = undo.FILLED_UP
     if errors:
         return await _render_run(ctx, view, form, errors)
     await actions.run_operation(ctx.action, operation_id, wakeup=bulk_wakeup, pace=pace)

@@ -133,6 +133,8 @@ async def purge_queue(ctx: Ctx, queue: FromPath[str], data: FromForm[PurgeSelect
         raise CrossSiteRequest("the confirmation does not belong to this session")
     if error := _typed_name_error(form, queue, data.count):
         return await _render_purge(ctx, await ctx.store.run(get_queue(queue)), data, error)
+    if await undo.has_become_final(ctx):
+        return await _render_purge(ctx, await ctx.store.run(get_queue(queue)), data, question=undo.FILLED_UP)
     purge = await actions.purge_queue(ctx.action, queue, sequence=data.sequence, as_of_ms=data.as_of_ms)
     message = f"Purged {plural(purge.removed, 'waiting job')} from {queue}."
     return undo.redirect_after_purge(ctx, _return_path(ctx, queue), message, purge)
@@ -249,13 +251,13 @@ async def _render_resume(ctx: RequestContext, info: QueueInfo, key: str | None, 
 
 
 async def _render_purge(
-    ctx: RequestContext, info: QueueInfo, selection: PurgeSelection, error: str = ""
+    ctx: RequestContext, info: QueueInfo, selection: PurgeSelection, error: str = "", *, question: str = ""
 ) -> Response[str]:
     fields = asdict(selection) | {"signature": selection.sign(info.name, ctx.identity.csrf_token)}
     notice, needs_name = await undo.deletion_notice(ctx.store), selection.count > TYPE_NAME_ABOVE
-    return await _render_dialog(
-        ctx, "queues/confirm_purge.html", "purge", info, error, fields=fields, notice=notice, needs_name=needs_name
-    )
+    values = {"fields": fields | undo.notice_fields(notice), "notice": notice, "needs_name": needs_name}
+    values |= {"name_error": error, "question": question}
+    return await _render_dialog(ctx, "queues/confirm_purge.html", "purge", info, error or question, **values)
 
 
 async def _render_settings(ctx: RequestContext, info: QueueInfo, errors: dict[str, str]) -> Response[str]:

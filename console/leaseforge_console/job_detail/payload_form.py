@@ -133,6 +133,8 @@ def payload_of_texts(texts: Mapping[str, str]) -> str:
 
 def texts_of(form: PayloadForm, payload: str) -> dict[str, str] | None:
     """Returns the field values, or None if the payload does not fit the fields."""
+    if not payload.strip():
+        return {}
     if find_json_error(payload) is not None:
         return None
     try:

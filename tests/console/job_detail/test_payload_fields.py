@@ -221,12 +221,14 @@ async def test_fields_and_json_lead_to_each_other_and_lose_nothing(operator: Vis
         await operator.post(PATH, hidden_fields(fields, PATH) | typed | sent(number="6") | {"step": "json"})
     ).text
     unknown = await operator.post(PATH, blank | typed | {"type": "echo", "step": "fields"})
+    emptied = await operator.post(PATH, blank | typed | {"payload": " ", "step": "fields"})
     odd = await operator.post(PATH, blank | typed | {"payload": '{"more": 1}', "step": "fields"})
 
     assert re_value(fields, "payload.number") == "5"
     assert re_value(fields, "payload.email") == "a@b.c"
     assert '{ "number": 6 }' in words(as_json)
     assert "No worker has published" in words(unknown.text)
+    assert 'name="payload.number"' in emptied.text
     assert "does not fit the form" in words(odd.text)
     assert "&#34;more&#34;: 1" in odd.text
 

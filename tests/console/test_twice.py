@@ -18,6 +18,8 @@ from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.features.bulk.actions import list_operations
+from leaseforge.features.bulk.calls import keep_call
 from leaseforge.model.jobs import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
@@ -241,6 +243,8 @@ async def installation(store: Store, app: Litestar, redis_url: str) -> Installat
             at.take_forms(page, (await visitor.get(page)).text)
             form = at.forms[template]
             assert (await visitor.post(form.action, form.fields | fields)).status_code < 400, form
+        for draft in (await store.run(list_operations(with_drafts=True))).items:
+            await store.run(keep_call(draft.id))  # the walk finds only listed operations
         assert (await visitor.act(f"/console/jobs/{deleted.id}/delete")).status_code == 303
         settings = "/console/queues/ready/settings"
         for page in (f"{settings}/review?max_running=7&seen={await visitor.seen(settings)}", *UNLINKED):

@@ -10,7 +10,7 @@ from litestar.response import Redirect
 
 from leaseforge.model import errors
 from leaseforge.observability import log_events
-from leaseforge_api.errors import ErrorKind, error_headers, error_message, kind_for
+from leaseforge_api.errors import REPEAT_ADVICE, ErrorKind, error_headers, error_message, kind_for
 from leaseforge_auth import errors as auth
 from leaseforge_auth.access.route_access import is_event_stream
 from leaseforge_auth.oidc.errors import SsoError
@@ -93,7 +93,8 @@ def respond(console: Console, request: ConsoleRequest, error: Exception, referen
 def _advice(error: Exception, kind: ErrorKind) -> str:
     """Advice for the user, or the exception's own message as a sentence."""
     if kind.advice or kind.hides_message:
-        return kind.advice
+        # The console's forms send their own idempotency key.
+        return kind.advice.replace(REPEAT_ADVICE, "The request may have taken effect. Repeating it is safe.")
     message = error_message(error)
     return f"{message[:1].upper()}{message[1:]}."
 

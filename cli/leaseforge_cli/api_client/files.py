@@ -12,7 +12,7 @@ from typing import cast
 import msgspec
 
 from leaseforge.model import limits
-from leaseforge.model.json_depth import MAX_JSON_DEPTH, is_too_deep
+from leaseforge.model.json_depth import MAX_JSON_DEPTH, describe_lone_surrogate, is_too_deep
 from leaseforge.model.typed_text import NOT_TEXT, decode_text, detect_encoding, trim
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
@@ -78,6 +78,8 @@ def _describe(content: bytes, error: msgspec.DecodeError) -> str:
     """Quotes the place of a syntax error, which the decoder gives only as a number."""
     if not content:
         return "is empty"
+    if problem := describe_lone_surrogate(content):
+        return problem
     position = re.search(r"\(byte (\d+)\)", str(error))
     near = content[int(position[1]) :][:20].decode(errors="ignore") if position else ""
     hint = '; replace typographic quotes with "' if "\u201c" in near else ""

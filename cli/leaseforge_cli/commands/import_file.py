@@ -8,7 +8,7 @@ from typing import Annotated
 import msgspec
 
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.json_depth import MAX_JSON_DEPTH
+from leaseforge.model.json_depth import MAX_JSON_DEPTH, describe_lone_surrogate
 from leaseforge.model.text import truncate
 from leaseforge.model.typed_text import trim
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
@@ -90,7 +90,8 @@ def read_job(text: str, warn: Callable[[str], None]) -> ExportedJob | None:
     except RecursionError:
         raise BadInput([FieldProblem("JSON", f"is nested deeper than {MAX_JSON_DEPTH} levels")]) from None
     except msgspec.DecodeError as error:
-        raise BadInput([FieldProblem("not an exported job", str(error))]) from error
+        problem = describe_lone_surrogate(text.encode(errors="replace")) or str(error)
+        raise BadInput([FieldProblem("not an exported job", problem)]) from error
     if job.expires_at and not is_future(job.expires_at):
         warn("the job has expired and will not run")
     return msgspec.structs.replace(job, due_at=_choose_start(job, status, warn))

@@ -95,8 +95,8 @@ class Enqueuer:
     async def enqueue(self, job: NewJob) -> Accepted:
         """Stores one validated job and logs it. With `Durability.JOURNAL`, returns when Postgres has it, too.
 
-        Raises IdempotencyConflict, TooManyQueues, StoreFull, StoreUnavailable (the job may have been stored, repeating
-        is safe), and TooBusy if too many jobs wait here.
+        Raises IdempotencyConflict, TooManyQueues, StoreFull, StoreUnavailable (the job may have been stored), and
+        TooBusy if too many jobs wait here.
         """
         is_journaled = job.durability is Durability.JOURNAL
         if is_journaled:

@@ -298,7 +298,10 @@ class StoreError(LeaseforgeError):
 
 
 class StoreUnavailable(StoreError):
-    """Redis cannot be reached or is not ready. A write may have happened. It is safe to repeat it."""
+    """Redis cannot be reached or is not ready. A write may have happened.
+
+    An enqueue is safe to repeat only with the same `idempotency_key` or `id`.
+    """
 
 
 class StoreAccessDenied(StoreUnavailable):
@@ -318,7 +321,7 @@ class ReplicasUnavailable(StoreUnavailable):
 
 
 class JournalLate(StoreUnavailable):
-    """Redis has the job, but it was not copied to Postgres in time. It is safe to repeat the request."""
+    """Redis has the job, but it was not copied to Postgres in time. Repeat it with the same `idempotency_key`."""
 
 
 class StoreFull(StoreError):

@@ -1,10 +1,14 @@
-"""Limits the nesting of JSON without parsing it."""
+"""Checks JSON without parsing it: its nesting, and its escapes."""
+
+import re
 
 from leaseforge.model.errors import BadInput, FieldProblem
 
 MAX_JSON_DEPTH = 128
 _NOT_STRUCTURE = bytes(set(range(256)) - set(b'[]{}"'))
 _AS_ARRAYS = bytes.maketrans(b"{}", b"[]")
+_HIGH, _LOW = rb"\\ud[89ab][0-9a-f]{2}", rb"\\ud[c-f][0-9a-f]{2}"
+_LONE_SURROGATE = re.compile(rb"%b(?!%b)|%b(?<!%b%b)" % (_HIGH, _LOW, _LOW, _HIGH, _LOW), re.IGNORECASE)
 
 
 def check_json_depth(raw: bytes, field: str) -> None:
@@ -26,3 +30,20 @@ def is_too_deep(raw: bytes) -> bool:
         if not brackets:
             return False
     return True
+
+
+def find_lone_surrogate(raw: bytes) -> re.Match[bytes] | None:
+    """Finds the first escape that is half of a character. Cutting text inside an emoji produces one.
+
+    The decoder refuses it with an unclear message, such as "Input data was truncated".
+    """
+    # A text that is really cut off can end between two halves.
+    return _LONE_SURROGATE.search(raw.replace(rb"\\", b"  "), 0, raw.rfind(b'"'))
+
+
+def describe_lone_surrogate(raw: bytes) -> str:
+    """Says what is wrong with JSON that has such an escape. Empty if it has none."""
+    if (half := find_lone_surrogate(raw)) is None:
+        return ""
+    fix = "Cut text between characters, or call toWellFormed() in JavaScript"
+    return f"has half of an emoji or another character: the lone surrogate {half[0].decode()}. {fix}"

@@ -114,3 +114,20 @@ def test_the_list_of_a_large_body_is_counted_whatever_its_items_hold(chance, cou
         is_refused = read_or_refuse(body.encode(), JobRequest) is None
 
         assert is_refused is (len(json.loads(body)["tags"]) > MAX_TAGS)
+
+
+@pytest.mark.parametrize(
+    ("body", "half"),
+    [
+        (rb'{"type": "a", "payload": "cut \ud83d"}', r"\ud83d"),
+        (rb'{"type": "a", "payload": ["\ud83d\ude00", "\uDE00 cut"]}', r"\uDE00"),
+        (rb'{"type": 7, "payload": "\\\ud83d\ud83d\ude00"}', r"\ud83d"),
+        (rb'{"type": "a", "payload": "\\ud83d \ud83d\ude00"', None),
+        (rb'{"type": "a", "payload": "\ud83d\ud', None),
+    ],
+)
+def test_half_of_an_emoji_is_named(body, half):
+    with pytest.raises(BadInput) as refused:
+        read_json(body, JobRequest)
+
+    assert (f"lone surrogate {half}. " if half else "not JSON: Input data was truncated") in str(refused.value)

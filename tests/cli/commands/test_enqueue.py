@@ -124,3 +124,7 @@ def test_job_gets_the_options_of_its_task_unless_the_command_declines_them(run: 
     eventually_sync(lambda: enqueue() == ("cli.events", "a", True))
     assert enqueue("--no-ordered") == ("cli.events", "a", False)
     assert enqueue("--key", "") == ("cli.events", None, False)
+
+
+def test_half_of_an_emoji_is_named(run: Run) -> None:
+    assert r"the lone surrogate \ud83d" in run("enqueue", "echo", r'"cut \ud83d"').err

@@ -79,7 +79,7 @@ def spent_token(jti: str) -> str:
 API_TOKENS = _key("tokens")
 """Zset: ids of all API tokens by creation time."""
 SERVICES = _key("services")
-"""Hash: name of a service token -> id."""
+"""Hash: name of a service token -> id of the newest one."""
 
 FIXED_KEYS = {
     "guard": GUARD,
@@ -94,7 +94,10 @@ FIXED_KEYS = {
 
 
 def api_token(token_id: str) -> str:
-    """Hash: digest, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login_within."""
+    """Hash: digest, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login_within.
+
+    A replacement also has `replaces`, the id of the older token.
+    """
     return _key(f"token:{token_id}")
 
 

@@ -37,6 +37,7 @@ SECTIONS = {
         "login": ("commands.login:login", "Sign in to a server."),
         "logout": ("commands.login:logout", "Delete the saved sign-in."),
         "users": ("commands.users:users", "List, create and change accounts."),
+        "tokens": ("commands.tokens:tokens", "List, replace and revoke API tokens."),
         "audit": ("commands.audit:audit", "Verify and export the audit log."),
         "acl": ("commands.acl:acl", "Print Redis users with minimal permissions."),
     },

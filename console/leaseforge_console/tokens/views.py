@@ -1,4 +1,4 @@
-"""The form for a new API token."""
+"""The form for a new API token, or for the replacement of one."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -6,11 +6,12 @@ from dataclasses import dataclass, field
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission, Role, permissions_of
-from leaseforge_auth.tokens.api_tokens import TokenKind
+from leaseforge_auth.tokens.api_tokens import ApiToken, TokenKind
 from leaseforge_console.forms import FormData
 from leaseforge_console.users.views import PERMISSIONS, ROLES
 
 _DAY_S = 86_400
+_DEFAULT_LIFETIME = str(90 * _DAY_S)
 _LIFETIMES = {str(days * _DAY_S): f"{days} days" for days in (7, 30, 90, 365)}
 
 
@@ -23,9 +24,10 @@ class TokenForm:
     kind: TokenKind = TokenKind.PERSONAL
     roles: tuple[Role, ...] = ()
     permissions: tuple[Permission, ...] = ()
-    lifetime: str = str(90 * _DAY_S)
+    lifetime: str = _DEFAULT_LIFETIME
     queues: str = ""
     errors: Mapping[str, str] = field(default_factory=dict)
+    replaces: ApiToken | None = None
 
     def role_options(self) -> dict[Role, str]:
         """Roles with their descriptions."""
@@ -49,10 +51,19 @@ class TokenForm:
         return int(self.lifetime)
 
 
-def read_token_form(creator: Identity, form: FormData) -> TokenForm:
-    """Reads the submitted form. Raises BadInput for unknown options."""
-    kind = next(iter(form.choices("kind", TokenKind)), TokenKind.PERSONAL)
-    roles, permissions = form.choices("role", Role)[:1], form.choices("permissions", Permission)
-    return TokenForm(
-        creator, form.text("name").strip(), kind, roles, permissions, form.text("lifetime"), form.text("queues")
+def replacement_form(creator: Identity, old: ApiToken) -> TokenForm:
+    """Returns the form with the values of the token to replace."""
+    ttl_s = old.ttl_s
+    lifetime = (
+        "never" if ttl_s is None else next((each for each in _LIFETIMES if int(each) >= ttl_s), _DEFAULT_LIFETIME)
     )
+    permissions, queues = tuple(sorted(old.permissions)), ", ".join(old.queues or ())
+    return TokenForm(creator, old.name, old.kind, old.roles, permissions, lifetime, queues, replaces=old)
+
+
+def read_token_form(creator: Identity, form: FormData, old: ApiToken | None) -> TokenForm:
+    """Reads the submitted form. Raises BadInput for unknown options."""
+    name = old.name if old else form.text("name").strip()
+    kind = old.kind if old else next(iter(form.choices("kind", TokenKind)), TokenKind.PERSONAL)
+    roles, permissions = form.choices("role", Role)[:1], form.choices("permissions", Permission)
+    return TokenForm(creator, name, kind, roles, permissions, form.text("lifetime"), form.text("queues"), replaces=old)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from leaseforge.model.errors import WrongKeyType
@@ -32,6 +33,10 @@ def find_expiring_tokens(snapshot: Snapshot) -> Plan[list[ExpiringToken]]:
             is_in_use = snapshot.now - _from_ms(token.last_used_at_ms) <= IN_USE_FOR
             if is_in_use and expires_at - _from_ms(token.created_at_ms) > WARN_BEFORE:
                 found[token.id] = ExpiringToken(token.id, token.name, token.owner, expires_at)
+        names = (yield from read_service_names()) if found else {}
+        for token_id, expiring in found.items():
+            is_replaced = any(name == expiring.name and other != token_id for other, name in names.items())
+            found[token_id] = replace(expiring, is_replaced=is_replaced)
     return sorted(found.values(), key=lambda token: token.expires_at)[:MAX_TOKENS]
 
 
@@ -53,15 +58,17 @@ def check_tokens(signals: Signals, now: datetime) -> Iterator[Incident]:
     for token in signals.expiring_tokens:
         time = f"{token.expires_at:%Y-%m-%d at %H:%M} UTC"
         title = "A service token expires soon"
-        cause = f"It stops working on {time}. Give its program a new token, then revoke this one."
+        new_token = "its replacement" if token.is_replaced else "a new token"
+        cause = f"It stops working on {time}. Give its program {new_token}, then revoke this one."
+        action = Action("Replace token", f"/account/tokens/new?replaces={token.id}", Permission.TOKENS_WRITE)
         if token.expires_at <= now:
             title = "A service token has expired"
-            cause = f"It stopped working on {time}. Give its program a new token."
+            cause = f"It stopped working on {time}. Give its program {new_token}."
         yield Incident(
             KIND,
             title,
             cause,
-            SEE_TOKENS,
+            SEE_TOKENS if token.is_replaced or token.expires_at <= now else action,
             subject=token.id,
             since=token.expires_at - WARN_BEFORE,
             private_note=f"Token {token.name}, created by {token.owner}." if token.owner else f"Token {token.name}.",

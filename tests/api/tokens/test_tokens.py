@@ -1,6 +1,7 @@
 """API tokens over HTTP: shown once, never worth more than their account, gone when they are revoked."""
 
 import asyncio
+from datetime import datetime
 from typing import Any
 
 import pytest
@@ -265,3 +266,77 @@ async def test_a_token_can_read_while_redis_rejects_writes(
         assert (await client.get("/api/queues", headers=shown(made))).status_code == 200
     finally:
         redis_client.config_set(setting, 0)
+
+
+SHOP = {"name": "shop", "kind": "service", "role": "producer"}
+
+
+async def replace(client, headers, old, **fields):
+    return await client.post("/api/tokens", json={"replaces": old["id"], **fields}, headers=headers)
+
+
+async def test_replacement_keeps_the_jobs_and_keys_of_a_program_without_a_gap(client, admin):
+    old = await make(client, admin, **SHOP)
+
+    async def enqueue(token):
+        return await client.post("/api/jobs", json={"type": "echo"}, headers=shown(token) | {"Idempotency-Key": "k"})
+
+    first = await enqueue(old)
+    new = (await replace(client, admin, old)).json()
+    assert [(await enqueue(token)).status_code for token in (new, old)] == [200, 200]
+    await client.delete(f"/api/tokens/{old['id']}", headers=admin)
+
+    assert [(await enqueue(token)).status_code for token in (new, old)] == [200, 401]
+    assert (await client.get(first.headers["location"], headers=shown(new))).status_code == 200
+
+
+@pytest.mark.parametrize("ttl_s", [3600, None])
+async def test_replacement_has_the_access_and_lifetime_of_the_old_token_unless_others_are_sent(client, admin, ttl_s):
+    old = await make(client, admin, **SHOP, permissions=["queues:read"], queues=["mail"], expires_in_seconds=ttl_s)
+    await replace(client, admin, old)
+    await replace(client, admin, old, **SHOP | {"role": "viewer"}, queues=["sms"], expires_in_seconds=60)
+
+    def describe(token):
+        times = [datetime.fromisoformat(token[name]) for name in ("created_at", "expires_at") if token[name]]
+        lifetime = round((times[1] - times[0]).total_seconds()) if token["expires_at"] else None
+        return token["name"], token["kind"], token["roles"], token["permissions"], token["queues"], lifetime
+
+    listed = sorted(map(describe, (await client.get("/api/tokens", headers=admin)).json()["items"]), key=str)
+    same = ("shop", "service", ["producer"], ["queues:read"], ["mail"], ttl_s)
+    assert listed == [same, same, ("shop", "service", ["viewer"], [], ["sms"], 60)]
+
+
+@pytest.mark.parametrize("end", ["revoked", "expired"])
+@pytest.mark.parametrize("ended", [0, 1])
+async def test_name_stays_taken_while_either_token_works(client, admin, redis_client, end, ended):
+    old = await make(client, admin, **SHOP)
+    pair = [old, (await replace(client, admin, old)).json()]
+
+    for token, status in ((pair[ended], 409), (pair[1 - ended], 201)):
+        if end == "revoked":
+            await client.delete(f"/api/tokens/{token['id']}", headers=admin)
+        else:
+            redis_client.delete(keys.api_token(token["id"]))
+
+        assert (await replace(client, admin, token)).status_code == 404
+        assert (await client.post("/api/tokens", json=SHOP, headers=admin)).status_code == status
+
+
+async def test_who_may_replace_which_token(client, admin, bearer):
+    operator = bearer(Role.OPERATOR)
+    service = await make(client, admin, **SHOP | {"role": "admin"})
+    personal = await make(client, operator, role="viewer")
+    cases = [
+        (operator, personal, {}, 201),
+        (operator, personal, {"role": "admin"}, 403),
+        (operator, service, {}, 404),
+        (admin, personal, {}, 403),
+        (shown(service), service, {}, 403),
+        (shown(personal), personal, {}, 403),
+        (admin, service, {"name": "other"}, 400),
+        (admin, service, {"kind": "personal"}, 400),
+    ]
+
+    statuses = [(await replace(client, headers, old, **fields)).status_code for headers, old, fields, _ in cases]
+
+    assert statuses == [status for *_, status in cases]

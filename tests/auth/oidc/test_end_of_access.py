@@ -1,13 +1,16 @@
 """Each cell of the table on the security page: the ways to end access against the ways in, also beside 1.6.0."""
 
 import json
+import re
 import time
 from dataclasses import dataclass
+from urllib.parse import urlencode
 
 import httpx
 import pytest
 
 from leaseforge_auth import keys
+from leaseforge_auth.access.middleware import FORM
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import create_account, declare_account
 from leaseforge_auth.tokens.jwt import TokenKeys
@@ -277,3 +280,75 @@ async def test_a_password_that_the_old_release_sets_is_not_temporary(servers, st
     await change_ada(servers["old"], *REQUESTS["Reset password"])
 
     assert await log_in(servers["new"], password="violet ladder tractor")
+
+
+def token_id(headers):
+    return headers["Authorization"].split("_")[1]
+
+
+async def replace_token(client, headers, old):
+    return await client.post("/api/tokens", json={"replaces": token_id(old)}, headers=headers)
+
+
+@pytest.mark.parametrize("action", REQUESTS)
+async def test_replacing_a_token_is_no_way_back_in(servers, store, action):
+    client = servers["new"]
+    await add_ada(store)
+    ada = await Credentials.of_password(client)
+    await change_ada(client, *REQUESTS[action])
+    callers = [ada.access, ada.personal, ada.service]
+    if action == "Demote":
+        callers.append(await log_in(client))
+
+    answers = [await replace_token(client, caller, old) for caller in callers for old in (ada.personal, ada.service)]
+    form = await client.get(f"/console/account/tokens/new?replaces={token_id(ada.service)}", headers=ada.session)
+    by_root = await replace_token(client, await log_in(client, "root"), ada.service)
+
+    assert {answer.status_code for answer in answers} <= {401, 403}
+    assert (form.status_code, by_root.status_code) == (303, 201)
+    assert await ada.try_all(client) == TABLE[action]
+    ada.service = bearer(by_root.json()["token"])
+    assert (await ada.try_all(client))["service token manages"] == "works"  # it depends on root
+
+
+@pytest.mark.parametrize("checker", ["new", "old"])
+@pytest.mark.parametrize("action", REQUESTS)
+async def test_replacements_end_like_the_other_tokens_of_their_creator(servers, store, action, checker):
+    client = servers["new"]
+    await add_ada(store)
+    ada = await Credentials.of_password(client)
+    request = {"name": "of-root", "kind": "service", "role": "admin"}
+    of_root = await client.post("/api/tokens", json=request, headers=await log_in(client, "root"))
+    ada.service = bearer((await replace_token(client, ada.access, bearer(of_root.json()["token"]))).json()["token"])
+    ada.personal = bearer((await replace_token(client, ada.access, ada.personal)).json()["token"])
+
+    await change_ada(client, *REQUESTS[action])
+
+    assert await ada.try_all(servers[checker]) == expected(action, checker)
+
+
+@pytest.mark.parametrize("is_form", [False, True])
+@pytest.mark.parametrize("action", REQUESTS)
+async def test_replacement_whose_body_arrives_after_the_end_of_access_is_refused(servers, store, action, is_form):
+    client = servers["new"]
+    await add_ada(store)
+    ada = await Credentials.of_password(client)
+    fields = {"replaces": token_id(ada.service), "role": "admin"}
+    path, headers, body = "/api/tokens", ada.access | {"Content-Type": "application/json"}, json.dumps(fields)
+    if is_form:
+        path, headers = (
+            "/console/account/tokens/new",
+            ada.session | {"Content-Type": FORM, "Sec-Fetch-Site": "same-origin"},
+        )
+        csrf = re.search(r'name="_csrf" value="(.*?)"', (await client.get(path, headers=ada.session)).text)[1]
+        body = urlencode(fields | {"_csrf": csrf, "lifetime": 7 * DAY_S})
+
+    async def late_body():
+        await change_ada(client, *REQUESTS[action])
+        yield body.encode()
+
+    answer = await client.post(path, content=late_body(), headers=headers)
+
+    listed = (await client.get("/api/tokens?user=*", headers=await log_in(client, "root"))).json()["items"]
+    assert answer.status_code == (303 if is_form else 401)
+    assert [token["id"] for token in listed if token["kind"] == "service"] == [token_id(ada.service)]

@@ -1,5 +1,6 @@
 """The incident for a service token that is about to expire."""
 
+import re
 from datetime import UTC, datetime
 
 import pytest
@@ -77,7 +78,7 @@ async def test_only_those_who_may_see_the_token_see_its_name_and_owner(store, cr
 
     assert all("A service token expires soon" in text for text in (texts[0], *texts[3:], alert.title, str(stored)))
     assert not [text for text in (*texts, str(alert), *stored) if "webshop" in text or "hopper" in text]
-    assert "/console/tokens" not in texts[0]
+    assert "/tokens" not in texts[0]
 
 
 async def test_each_token_has_an_incident_until_it_is_revoked(store, create_token):
@@ -104,3 +105,27 @@ async def test_expiry_does_not_resolve_the_incident(store, create_token, redis_u
         await create_token(left=90)
     [record] = await evaluate(store, after_days=1.6 if is_replaced else 2.1)
     assert record.cleared_at
+
+
+async def test_incident_leads_to_a_replacement_and_stays_until_that_is_used(store, create_token, visit, redis_url):
+    old = await create_token(left=1)
+    [record] = await evaluate(store)
+    admin, fields = await visit(Role.ADMIN), {"replaces": old.id, "role": "viewer", "lifetime": str(90 * DAY_S)}
+
+    form = await admin.get(f"/console{record.incident.action.path}")
+    created, again = [await admin.post("/console/account/tokens/new", **fields) for _ in range(2)]
+
+    assert "Replace “webshop”?" in words(form.text)
+    assert (created.status_code, again.status_code) == (201, 409)
+    assert "created a replacement for API token webshop" in await admin.text("/console/audit")
+    [record] = await evaluate(store)
+    assert ("its replacement" in record.incident.cause, record.incident.action.path) == (True, "/tokens")
+    with raw_client(redis_url) as raw:
+        raw.delete(keys.api_token(old.id))
+    [record] = await evaluate(store, after_days=1.5)
+    assert (record.incident.title, record.cleared_at) == ("A service token has expired", None)
+
+    identity, _ = await ApiTokens(store).identify(re.search(r"lf_[0-9a-f]{16}_[\w-]{43}", created.text)[0])
+
+    [record] = await evaluate(store, after_days=1.6)
+    assert (identity.username, bool(record.cleared_at)) == ("service:webshop", True)

@@ -233,7 +233,8 @@ def test_installed_server_and_worker_run_an_authors_modules_and_recover_from_an_
         client.headers["Authorization"] = f"Bearer {login['access_token']}"
 
         def run_job() -> None:
-            enqueued = client.post("/api/jobs", json={"type": "whose", "payload": {}})
+            as_java = {"Connection": "Upgrade", "Upgrade": "h2c"}  # each version of uvicorn must keep the body
+            enqueued = client.post("/api/jobs", json={"type": "whose", "payload": {}}, headers=as_java)
             assert enqueued.status_code == 201, enqueued.text
             job = f"/api/jobs/{enqueued.json()['id']}"
             eventually_sync(lambda: client.get(job).json()["status"] == "completed", within_s=60)

@@ -16,14 +16,12 @@ from leaseforge_api.dependencies import IdentityDep, StoreDep
 from leaseforge_api.events.feed import EventFeed
 from leaseforge_api.events.job_stream import follow_job
 from leaseforge_api.events.schemas import EventTopic
-from leaseforge_api.events.stream import Bearer, TokenValidity, stream_events
+from leaseforge_api.events.stream import TokenValidity, bearer_of, stream_events
 from leaseforge_api.streams import closing_stream
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import NotPermitted
-from leaseforge_auth.tokens.api_tokens import VerifiedToken
-from leaseforge_auth.tokens.jwt import Claims
 from leaseforge_control.live.poller import Live
 
 Topics = Annotated[
@@ -67,11 +65,11 @@ async def watch(
     if job is None:
         wanted = _wanted(topics, identity)
         listener = live.subscribe(event_feed.topic, user=identity.username)
-        content = stream_events(event_feed, listener, token_validity, _bearer(request), wanted, last_event_id)
+        content = stream_events(event_feed, listener, token_validity, bearer_of(request), wanted, last_event_id)
     else:
         followed = await _followed(store, job, topics, identity)
         reservation = live.reserve_job_stream(identity.username)
-        content = follow_job(store, live, reservation, token_validity, _bearer(request), followed)
+        content = follow_job(store, live, reservation, token_validity, bearer_of(request), followed)
     # The second header stops proxies from buffering events.
     headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
     return closing_stream(content, media_type="text/event-stream", headers=headers)
@@ -99,13 +97,6 @@ def _wanted(topics: str | None, identity: Identity) -> Sequence[EventTopic]:
     if missing:
         raise NotPermitted(" and ".join(missing))
     return wanted
-
-
-def _bearer(request: Request[Identity, Any, Any]) -> Bearer:
-    shown: Claims | VerifiedToken = request.auth
-    expires_at_ms = shown.expires_at_ms
-    token = request.headers["authorization"].partition(" ")[2].strip()
-    return Bearer(token, request.user.username, None if expires_at_ms is None else expires_at_ms / 1000)
 
 
 events_router = Router("/", route_handlers=[watch], tags=["events"])

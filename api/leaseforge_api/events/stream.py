@@ -5,6 +5,9 @@ import hashlib
 import time
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
+from typing import Any
+
+from litestar import Request
 
 from leaseforge.model.errors import LeaseforgeError
 from leaseforge_api.events.feed import EventFeed, event_text
@@ -12,7 +15,8 @@ from leaseforge_api.events.schemas import EndEvent, EventTopic, StartEvent, Trou
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.errors import AuthError
 from leaseforge_auth.tokens.access_tokens import AccessTokens
-from leaseforge_auth.tokens.api_tokens import ApiTokens, identify_bearer
+from leaseforge_auth.tokens.api_tokens import ApiTokens, VerifiedToken, identify_bearer
+from leaseforge_auth.tokens.jwt import Claims
 from leaseforge_control.live.poller import Listener
 
 RETRY_MS = 3_000
@@ -37,8 +41,16 @@ class Bearer:
         return self.expires_at_s is not None and time.time() >= self.expires_at_s
 
 
+def bearer_of(request: Request[Identity, Any, Any]) -> Bearer:
+    """Returns the token of an authenticated request."""
+    shown: Claims | VerifiedToken = request.auth
+    expires_at_ms = shown.expires_at_ms
+    token = request.headers["authorization"].partition(" ")[2].strip()
+    return Bearer(token, request.user.username, None if expires_at_ms is None else expires_at_ms / 1000)
+
+
 class TokenValidity:
-    """Checks tokens of open streams every two seconds, once for all streams with the same token."""
+    """Checks tokens of open requests every two seconds, once for all requests with the same token."""
 
     def __init__(self, tokens: AccessTokens, api_tokens: ApiTokens) -> None:
         self._tokens = tokens
@@ -50,10 +62,14 @@ class TokenValidity:
         if bearer.has_expired:
             return False
         try:
-            identity = await asyncio.shield(self._check(bearer.token))
+            identity = await self.identify(bearer)
         except LeaseforgeError as error:
             return not isinstance(error, AuthError)
         return all(identity.can(topic.permission) for topic in topics)
+
+    async def identify(self, bearer: Bearer) -> Identity:
+        """Returns the caller as of the latest check. Raises NotAuthenticated or an error of Redis."""
+        return await asyncio.shield(self._check(bearer.token))
 
     def _check(self, token: str) -> "asyncio.Task[Identity]":
         now = time.monotonic()

@@ -8,7 +8,7 @@ from litestar import Litestar, Request
 from litestar.types import ASGIApp, Receive, Scope, Send
 
 from leaseforge.model.limits import MAX_KEY_BYTES
-from leaseforge_api.errors import answer_problem
+from leaseforge_api.errors import problem_app
 from leaseforge_api.jobs.requests import JobRequest
 from leaseforge_api.jobs.routes import answer_enqueue
 from leaseforge_api.server.bodies import check_content_type, read_json
@@ -49,8 +49,7 @@ class EnqueueShortcut:
         except Exception as error:
             for hook in self._after_exception:
                 await hook(error, scope)
-            request: Request[Any, Any, Any] = Request(scope)
-            await answer_problem(request, error).to_asgi_response(None, request)(scope, receive, send)
+            await problem_app(scope, error)(scope, receive, send)
 
 
 def _is_ordinary(headers: Mapping[bytes, bytes]) -> bool:
@@ -67,7 +66,7 @@ async def _enqueue(scope: Any, receive: Receive, send: Send) -> None:
     body = await _read_body(scope, receive, int(first_header(scope, b"content-length")))
     check_content_type(first_header(scope, b"content-type"))
     key = first_header(scope, b"idempotency-key") or None
-    respond = await answer_enqueue(scope, read_json(body, JobRequest), key)
+    respond = await answer_enqueue(scope, receive, read_json(body, JobRequest), key)
     await respond(scope, receive, send)
 
 

@@ -9,6 +9,8 @@ from leaseforge.observability.metrics import OTHER, REQUEST_BOUNDS_S, Histogram,
 METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
 UNMATCHED = "unmatched"
 """Route label for unknown paths, because callers can send any path."""
+WAITED = "leaseforge.waited"
+"""Key of a request's scope: the seconds for which it has waited for a job. They do not count as its duration."""
 _MAX_SERIES = 1000
 
 

@@ -11,10 +11,12 @@ from litestar.enums import ScopeType
 from litestar.types import ASGIApp, Receive, Scope, Send
 
 from leaseforge.observability import log_events
-from leaseforge_api.metrics.http_metrics import UNMATCHED, HttpMeters
+from leaseforge_api.errors import problem_app
+from leaseforge_api.metrics.http_metrics import UNMATCHED, WAITED, HttpMeters
 from leaseforge_api.server.request_ids import HEADER, request_id
 from leaseforge_api.server.response_sender import ONE_YEAR, SECURITY_HEADERS, ResponseSender
 from leaseforge_api.server.slashes import keep_slashes
+from leaseforge_api.server.upgrades import find_lost_body
 from leaseforge_auth.access.addresses import Network, is_trusted_proxy
 
 # Frequent requests by probes and pages. Logged as `debug` if they succeed.
@@ -72,13 +74,16 @@ class Edge:
             scope = {**scope, "method": _ROUTED_AS[method]}
         own_id = request_id(scope)
         headers = {**self.always, HEADER: own_id.encode()}
-        if self.stop.is_set():
+        # The parser would take a lost body for the next request of the connection.
+        lost_body = find_lost_body(dict(scope["headers"]))
+        if lost_body or self.stop.is_set():
             headers[b"connection"] = b"close"
         response = ResponseSender(send, headers, method, scope, on_stream=self.meters.streaming)
         self.meters.began()
         log_fields = structlog.contextvars.bind_contextvars(request_id=own_id)
         try:
-            await self.app(scope, receive, response.send)
+            app = self.app if lost_body is None else problem_app(scope, lost_body)
+            await app(scope, receive, response.send)
         except Exception:
             await response.fail()
             # For HEAD, the response is complete after its headers. Errors in the body do not matter.
@@ -101,6 +106,7 @@ class Edge:
         route = scope.get("path_template") or UNMATCHED
         duration_s = time.perf_counter() - started
         metric_s = duration_s if response.streams_from is None else response.streams_from - started
+        metric_s -= scope.get(WAITED, 0)
         self.meters.ended(method, route, response.status, metric_s, was_stream=response.streams_from is not None)
         is_routine = route.startswith(ROUTINE) and response.status < HTTPStatus.BAD_REQUEST
         (log.debug if is_routine else log.info)(

@@ -1,4 +1,4 @@
-"""Refuses unknown and repeated query parameters instead of ignoring them."""
+"""Refuses unknown and repeated query parameters, and the body of a DELETE, instead of ignoring them."""
 
 import asyncio
 import re
@@ -14,6 +14,7 @@ from leaseforge_auth.audit.entries import MAX_REASON
 
 REASON = "reason"
 """Every DELETE accepts a reason for the audit trail."""
+_EMPTY_BODIES = (b"", b"{}", b"null")
 _TIME = re.compile(r"\d{4}-\d\d-\d\d[Tt ]")
 
 
@@ -49,6 +50,8 @@ class QueryCheck:
 
     async def check(self, request: Request[Any, Any, Any]) -> None:
         """Raises BadInput for parameters the route does not have. A misspelt filter would match everything."""
+        if request.method == "DELETE" and b"".join((await request.body()).split()) not in _EMPTY_BODIES:
+            raise BadInput([FieldProblem("", "a DELETE takes no body: send its options in the query, as in ?reason=")])
         # Login providers add their own parameters when they redirect back.
         if not request.scope["query_string"] or request.scope["route_handler"].opt.get(PUBLIC):
             return

@@ -1,5 +1,7 @@
 """Hooks that Schemathesis loads in test_schema.py."""
 
+from contextlib import suppress
+
 import schemathesis
 
 
@@ -19,3 +21,11 @@ def _with_integers(value):
     if isinstance(value, list):
         return [_with_integers(item) for item in value]
     return int(value) if isinstance(value, float) and value.is_integer() else value
+
+
+@schemathesis.hook
+def before_call(_context, case, _kwargs):
+    """Shortens a valid `wait`, because no worker ends the job."""
+    with suppress(KeyError, TypeError, ValueError):
+        if 0 < float(case.query["wait"]) <= 50 and not isinstance(case.query["wait"], bool):
+            case.query["wait"] = 0.01

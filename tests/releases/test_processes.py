@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 TASKS = """
 import os, time
 import leaseforge
-from leaseforge import PermanentFailure, Steps, task
+from leaseforge import Continue, PermanentFailure, Steps, task
 
 RELEASE = os.environ["RELEASE"]
 assert leaseforge.__file__.startswith(os.environ["CODE"])
@@ -38,6 +38,15 @@ def trip() -> list:
     steps = Steps()
     before = steps.run("before", lambda: RELEASE)
     return [before, steps.wait_for("go", str, timeout=600), RELEASE]
+
+@task
+def crawl(seen: list[str]):
+    if len(seen) == 2:
+        return [*seen, RELEASE]
+    request = Continue(payload={"seen": [*seen, RELEASE]}, after=0 if seen else 600)
+    if RELEASE == "old":
+        raise request
+    return request
 """
 
 
@@ -104,11 +113,12 @@ def test_both_releases_share_jobs_and_accounts(deploy, redis_url):
 
 
 @pytest.mark.parametrize(("first", "second"), [("old", "new"), ("new", "old")], ids=["upgrade", "rollback"])
-def test_other_release_continues_a_workflow_and_a_bulk_operation(deploy, redis_url, first, second):
+def test_other_release_continues_workflows_pages_and_a_bulk_operation(deploy, redis_url, first, second):
     before = deploy(first)
     with Client(redis_url) as client:
         trip, dead = before.enqueue("trip"), before.enqueue("decline")
-        eventually_sync(lambda: len(client.steps(trip)) == 2)
+        crawl = before.enqueue("crawl", {"seen": []})
+        eventually_sync(lambda: len(client.steps(trip)) == 2 and client.job(crawl).parts == 1)
         client.wait(dead, timeout=60)
         request = {"action": "delete", "q": "state:dead"}
         operation = "/api/bulk/" + before.http.post("/api/bulk", json=request).raise_for_status().json()["id"]
@@ -117,8 +127,10 @@ def test_other_release_continues_a_workflow_and_a_bulk_operation(deploy, redis_u
         before.worker.end()
         before.server.process.end()
         client.signal(trip, "go", "now")
+        client.run_now(crawl)
         eventually_sync(lambda: after.http.get(operation).json()["state"] == "ready", within_s=60)
         after.http.post(f"{operation}/run").raise_for_status()
 
         assert client.result(trip, timeout=60) == [first, "now", second]
+        assert client.result(crawl, timeout=60) == [first, second, second]
         eventually_sync(lambda: after.http.get(operation).json()["counts"]["done"] == 1, within_s=60)

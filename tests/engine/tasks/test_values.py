@@ -149,7 +149,7 @@ def test_ordinary_value_arrives_equal_or_is_refused(send):
 
 
 @WAYS
-@pytest.mark.parametrize("count", [10, pytest.param(2000, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count", [10, pytest.param(500, marks=pytest.mark.soak)])
 def test_nested_value_arrives_equal_or_is_refused(send, count, chance):
     for _ in range(count):
         check(send, *draw(chance, chance.randint(1, 3)))

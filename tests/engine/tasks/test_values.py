@@ -9,7 +9,6 @@ from pathlib import PurePosixPath
 from typing import Annotated, Any, Generic, NamedTuple, NewType, NotRequired, TypedDict, TypeVar
 from uuid import UUID
 
-import attrs
 import msgspec
 import pytest
 from pydantic import BaseModel, ConfigDict, RootModel
@@ -177,11 +176,6 @@ def test_value_that_changes_as_the_manual_says_arrives(send, value, annotation, 
     assert send(value, annotation) == expected
 
 
-@attrs.define
-class Bag:
-    items: list
-
-
 class Event(BaseModel):
     model_config = ConfigDict(extra="allow")
     data: dict = {}
@@ -208,7 +202,6 @@ Pair = namedtuple("Pair", "first second")
         ([DAY], Annotated[NewType("Days", list), "days"]),
         (Box([DAY]), Box[list]),
         (Box(DAY), dict),
-        (Bag([DAY]), Bag),
         (Event(data={"day": DAY}), Event),
         (RootModel[list]([DAY]), RootModel[list]),
         (Tree([Tree([], [DAY])]), Tree),

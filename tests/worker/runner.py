@@ -26,7 +26,7 @@ class RecordedSettlements(SettlementQueues):
         super().__init__(ClaimedJobs())
         self.jobs: list[ClaimedJob] = []
 
-    def add(self, job: ClaimedJob) -> None:
+    def add(self, job: ClaimedJob, buffered: int = 0) -> None:
         self.jobs.append(job)
 
 

@@ -90,7 +90,7 @@ class ClaimHarness:
         one.settlement = Settlement(one.claim.id, one.claim.token, Outcome.COMPLETE, result, follow_ups=follow_ups)
         self.slots.free(one)
         self.attempts.start_waiting()
-        self.settlements.add(one)
+        self.settlements.add(one, self.slots.buffered)
 
     def settled_ids(self, index: int) -> list[Any]:
         return list(self.store.calls[index].rest[::ARGUMENTS_PER_SETTLEMENT])
@@ -183,6 +183,51 @@ async def test_attempts_that_end_during_a_call_are_settled_by_the_next(
 
     assert harness.settled_ids(2) == [one.claim.id for one in harness.started[1:]]
     assert harness.loop.unsettled == 0
+
+
+async def turn_event_loop() -> None:
+    for _ in range(20):
+        await asyncio.sleep(0)
+
+
+@pytest.mark.parametrize("jobs", [3, 100])
+async def test_during_a_backlog_one_call_settles_attempts_that_end_apart(make_harness, monkeypatch, jobs):
+    monkeypatch.setattr(loop_module, "SETTLEMENT_DELAY_S", 3600)
+    harness = make_harness(
+        exchanged(*[claimed() for _ in range(jobs + 1)]), exchanged(states=COMPLETED * jobs), slots=1
+    )
+    await eventually(lambda: harness.started)
+
+    for number in range(jobs):
+        assert len(harness.store.calls) == 1
+        harness.end(harness.started[number])
+        await turn_event_loop()
+
+    assert harness.settled_ids(1) == [one.claim.id for one in harness.started[:jobs]]
+
+
+async def test_a_settlement_does_not_wait_for_the_end_of_a_slow_job_behind_it(make_harness):
+    harness = make_harness(exchanged(*[claimed() for _ in range(100)]), exchanged(states=COMPLETED), slots=1)
+    await eventually(lambda: harness.started)
+
+    harness.end(harness.started[0])
+
+    await eventually(lambda: harness.monitor.metrics.settled == {"completed": 1})
+
+
+async def test_a_settlement_does_not_wait_for_the_backlog_of_another_queue(make_harness, monkeypatch):
+    monkeypatch.setattr(loop_module, "SETTLEMENT_DELAY_S", 3600)
+    harness = make_harness(exchanged(claimed()), exchanged(states=COMPLETED), slots=1, queues=("default", "other"))
+    await eventually(lambda: harness.started)
+    other = harness.add_loop("other", ScriptedStore(exchanged(*[claimed(queue="other") for _ in range(100)])))
+    other.wake()
+    await other.run_once()
+    assert harness.slots.buffered == 100
+
+    harness.end(harness.started[0])
+    await turn_event_loop()
+
+    assert harness.settled_ids(1) == [harness.started[0].claim.id]
 
 
 async def test_a_wake_token_leads_to_a_claim(make_harness: Callable[..., ClaimHarness]) -> None:

@@ -6,6 +6,8 @@ from collections import defaultdict, deque
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob
 
+_WAKEUPS_PER_BUFFER = 8
+
 
 class SettlementQueues:
     """The ended attempts of each queue, in the order they ended. Event loop only.
@@ -22,7 +24,7 @@ class SettlementQueues:
         self.progress_due = asyncio.Event()
         self._claimed_jobs = claimed_jobs
 
-    def add(self, job: ClaimedJob) -> None:
+    def add(self, job: ClaimedJob, buffered: int = 0) -> None:
         """Takes an ended attempt. Without a settlement another worker has claimed the job, so nothing is sent."""
         if job.settlement is None:
             self._claimed_jobs.discard(job)
@@ -31,10 +33,15 @@ class SettlementQueues:
             self.awaiting_progress[job] = None
             self.progress_due.set()
         else:
-            self.settle(job)
+            self.settle(job, buffered)
 
-    def settle(self, job: ClaimedJob) -> None:
-        """Settles a job with the next call of its claim loop."""
+    def settle(self, job: ClaimedJob, buffered: int = 0) -> None:
+        """Settles a job with the next call of its claim loop. `buffered` claimed jobs wait for a slot.
+
+        The first attempt wakes the loop. With many buffered jobs, only some later ones do: no call is due for a while.
+        """
         queue = job.claim.queue
-        self.ended[queue].append(job)
-        self.wakeups[queue].set()
+        ended = self.ended[queue]
+        if len(ended) % (1 + buffered // _WAKEUPS_PER_BUFFER) == 0:
+            self.wakeups[queue].set()
+        ended.append(job)

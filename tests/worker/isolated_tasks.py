@@ -231,6 +231,14 @@ def looks(ctx: Context, payload: str) -> str:
 
 
 @task(isolate=True)
+def waits_for_stop(ctx: Context) -> str | None:
+    """Returns the reason to stop."""
+    while not ctx.cancelled:
+        time.sleep(0.001)
+    return ctx.stop_reason
+
+
+@task(isolate=True)
 def deaf(ctx: Context, payload: str) -> None:
     """Does not listen."""
     _note(payload, str(os.getpid()))

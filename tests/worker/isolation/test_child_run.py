@@ -19,7 +19,7 @@ def test_a_log_call_waits_for_another_thread_that_may_be_sending_its_line():
             returned.wait(0.2)  # ends early only if the call did not wait
         sent.extend(frame.lines)
 
-    run = ChildRun(Run(claimed("speaks"), Isolation(), lease_until=0), Mock(send=send_slowly), tasks.speaks)
+    run = ChildRun(Run(1, claimed("speaks"), Isolation(), lease_until=0), Mock(send=send_slowly), tasks.speaks)
     other = threading.Thread(target=run.add_log_line, args=["first"])
     other.start()
     assert sending.wait(30)

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import re
 import signal
 import subprocess
 import time
@@ -21,6 +22,7 @@ from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.isolation import pool, process, protocol
+from leaseforge_worker.isolation.child_run import SEND_EVERY_S
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from tests.support.waiting import eventually
 from tests.worker import isolated_tasks as tasks
@@ -46,6 +48,7 @@ async def shared() -> AsyncIterator[Runner]:
         tasks.speaks,
         tasks.takes_order,
         tasks.waits,
+        tasks.waits_for_stop,
         tasks.who,
     )
     yield runner
@@ -105,7 +108,7 @@ async def test_as_many_children_as_jobs_at_once_and_nothing_open_but_their_own(r
 
     assert (len(pids), runner.attempts.child_processes) == (3, 3)
     assert str(tmp_path / "secret") not in open_there
-    assert sum(what.startswith("socket:") for what in open_there) == 3
+    assert sum(what.startswith("socket:") for what in open_there) == 2 * 3
     for job in jobs:
         runner.attempts.stopper.stop(job, Stop.CANCELLED)
         await runner.end(job)
@@ -293,6 +296,32 @@ async def test_one_that_does_not_listen_shows_its_stack_and_is_interrupted_or_ki
     assert (runner.attempts.stopper.abandoned, runner.slots_exhausted, runner.attempts.child_processes) == (0, 0, 0)
 
 
+async def test_a_stop_request_reaches_a_job_that_its_child_has_not_read_yet(shared: Runner) -> None:
+    pid = (await result(shared, "who"))["pid"]
+
+    for _ in range(20):
+        job = shared.start("waits_for_stop")
+        shared.attempts.stopper.stop(job, Stop.CANCELLED)
+        assert (await shared.end(job)).result == b'"cancelled"'
+
+    assert (await result(shared, "who"))["pid"] == pid
+
+
+async def test_jobs_wake_only_the_main_thread_of_their_child(shared: Runner) -> None:
+    pid = (await result(shared, "who"))["pid"]
+
+    def count_wakeups() -> int:
+        others = [path for path in Path(f"/proc/{pid}/task").iterdir() if path.name != str(pid)]
+        statuses = "".join((path / "status").read_text() for path in others)
+        return sum(map(int, re.findall(r"^voluntary_ctxt_switches:\s+(\d+)", statuses, re.MULTILINE)))
+
+    started, before = time.monotonic(), count_wakeups()
+    for _ in range(50):
+        await result(shared, "who")
+
+    assert count_wakeups() - before < 10 + 3 * (time.monotonic() - started) / SEND_EVERY_S
+
+
 async def test_a_job_whose_child_is_still_starting_has_not_begun(running: Run, tmp_path: Path) -> None:
     runner = running(tasks.waits, tasks.who)
     job = runner.start("waits", quoted(tmp_path / "began"), options=Options(timeout_ms=10))
@@ -366,7 +395,7 @@ async def test_output_is_kept_if_the_worker_writes_to_the_dead_process_first(run
         send(child, message)
         if isinstance(message, protocol.Run):
             child._reaper.join(30)  # the event loop reads nothing meanwhile
-            send(child, protocol.Renewed(message.lease_until))
+            send(child, protocol.Renewed(message.number, message.lease_until))
 
     monkeypatch.setattr(process.TaskProcess, "send", renew_after_the_crash)
     runner = running(tasks.speaks_and_dies)

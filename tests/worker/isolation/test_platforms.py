@@ -3,6 +3,7 @@
 import os
 import resource
 import signal
+import socket
 import sys
 from contextlib import ExitStack
 
@@ -64,6 +65,17 @@ async def test_a_worker_runs_without_the_calls_that_macos_lacks(store, processes
     worker.signal(signal.SIGTERM)
     assert worker.wait() == 0
     assert "Traceback" not in worker.output()
+
+
+async def test_isolated_tasks_run_in_a_program_with_a_default_timeout_for_sockets(running):
+    socket.setdefaulttimeout(30)
+    try:
+        runner = running(tasks.big)
+        settlements = [await runner.settlement("big", b"262144") for _ in range(2)]
+    finally:
+        socket.setdefaulttimeout(None)
+
+    assert [(each.outcome, each.error_message) for each in settlements] == [("complete", "")] * 2
 
 
 async def test_an_isolated_task_runs_while_the_worker_has_over_1023_open_files(running):

@@ -1,5 +1,6 @@
 """Frames between a worker and its child processes."""
 
+import io
 from datetime import UTC, datetime
 
 import msgspec
@@ -18,8 +19,8 @@ from leaseforge_worker.isolation.protocol import (
     Returned,
     Run,
     decode_from_child,
-    decode_to_child,
     encode_frame,
+    read_message,
 )
 from leaseforge_worker.jobs.outcomes import Failure
 from tests.worker.builders import claimed
@@ -43,11 +44,17 @@ def test_frames_come_out_as_they_went_in_however_they_are_cut(size: int) -> None
 
 
 def test_a_job_of_the_largest_size_passes() -> None:
-    run = Run(claimed(payload=b"\xff" * 1024 * 1024), Isolation(memory_mb=1), 12.5)
+    run = Run(1, claimed(payload=b"\xff" * 1024 * 1024), Isolation(memory_mb=1), 12.5)
 
-    [body] = FrameReader().feed(encode_frame(run))
+    assert read_message(io.BytesIO(encode_frame(run))) == run
 
-    assert decode_to_child(body) == run
+
+@pytest.mark.parametrize("end", [0, 2, -1])
+def test_a_job_that_is_cut_off_means_that_the_worker_is_gone(end: int) -> None:
+    frame = encode_frame(Run(1, claimed(), Isolation(), 12.5))
+
+    with pytest.raises(EOFError):
+        read_message(io.BytesIO(frame[:end]))
 
 
 def test_a_follow_up_can_start_and_expire_at_a_subclass_of_datetime() -> None:

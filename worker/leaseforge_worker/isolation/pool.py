@@ -23,7 +23,6 @@ from leaseforge_worker.isolation.protocol import (
     FromChild,
     InterruptRun,
     MistakeFrame,
-    NewCatalog,
     ProgressFrame,
     Raised,
     Ready,
@@ -37,7 +36,8 @@ from leaseforge_worker.isolation.protocol import (
     StopRun,
     Suspended,
     TaskUnavailable,
-    ToChild,
+    ToListener,
+    ToMainThread,
 )
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.outcomes import Failure
@@ -64,6 +64,7 @@ class _Child:
     def __init__(self) -> None:
         self.process: TaskProcess | None = None
         self.job: ClaimedJob | None = None
+        self.run_number = 0
         self.isolation = Isolation()
         self.ready = False
         self.lease_until = 0.0
@@ -77,7 +78,7 @@ class _Child:
             self.timer.cancel()
         self.timer = timer
 
-    def send(self, message: ToChild) -> None:
+    def send(self, message: ToMainThread | ToListener) -> None:
         if self.process is not None:
             self.process.send(message)
 
@@ -167,13 +168,14 @@ class ChildPool:
         """Asks the handler to end. Returns False if it has not started; then it never starts."""
         if self._waiting.pop(job, None) is not None:
             return False
-        self._busy[job].send(StopRun(job.stop_reason or "cancelled"))
+        child = self._busy[job]
+        child.send(StopRun(child.run_number, job.stop_reason or "cancelled"))
         return True
 
     def interrupt(self, job: ClaimedJob, reason: Stop) -> None:
         """Raises Interrupted in the handler, or sends SIGTERM."""
         child = self._busy[job]
-        child.send(InterruptRun(reason))
+        child.send(InterruptRun(child.run_number, reason))
         if child.isolation.gets_sigterm and child.process is not None:
             child.process.send_signal(signal.SIGTERM)
 
@@ -308,10 +310,12 @@ class ChildPool:
         trace = job.trace.carried if job.trace else ("", "")
         if not job.trace and self._begin.is_tracing:  # only the child may have a tracer provider
             trace = claim.traceparent or "", claim.tracestate or ""
-        if child.catalog_revision != (catalog := self._tasks.catalog).revision:
+        catalog = None if child.catalog_revision == self._tasks.catalog.revision else self._tasks.catalog
+        if catalog is not None:
             child.catalog_revision = catalog.revision
-            child.send(NewCatalog(catalog))
-        child.send(Run(claim, child.isolation, child.lease_until, trace, job.policy.max_attempts if job.policy else 0))
+        child.run_number += 1
+        max_attempts = job.policy.max_attempts if job.policy else 0
+        child.send(Run(child.run_number, claim, child.isolation, child.lease_until, trace, max_attempts, catalog))
         self._started(job)
         if self._renewal_timer is None:
             self._send_renewals()
@@ -369,7 +373,7 @@ class ChildPool:
             until = _lease_until(job)
             if until > child.lease_until:
                 child.lease_until = until
-                child.send(Renewed(until))
+                child.send(Renewed(child.run_number, until))
         shortest = min(job.lease_s for job in self._busy)
         self._renewal_timer = self._loop.call_later(min(shortest / 5, _LONGEST_RENEWAL_PAUSE_S), self._send_renewals)
 

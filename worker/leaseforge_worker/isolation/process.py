@@ -27,7 +27,8 @@ from leaseforge_worker.isolation.protocol import (
     Raised,
     Returned,
     Suspended,
-    ToChild,
+    ToListener,
+    ToMainThread,
     decode_from_child,
     encode_frame,
 )
@@ -36,9 +37,9 @@ from leaseforge_worker.runtime import forks
 
 _PROGRAM: Final = """\
 import sys
-sys.path[:] = sys.argv[4:]
+sys.path[:] = sys.argv[5:]
 from leaseforge_worker.isolation.child_main import main
-arguments = [int(argument) for argument in sys.argv[1:4]]
+arguments = [int(argument) for argument in sys.argv[1:5]]
 del sys.argv[1:]
 main(*arguments)
 """
@@ -74,7 +75,7 @@ class TaskProcess(asyncio.Protocol):
         self._on_exit = on_exit
         self._frames = FrameReader()
         self._transport: asyncio.WriteTransport | None = None
-        self._unsent = [encode_frame(begin)]
+        self._job_transport: asyncio.WriteTransport | None = None
         self._closed = False
         self._reaped = False
         self._has_reported_end = False
@@ -83,11 +84,14 @@ class TaskProcess(asyncio.Protocol):
             ours, theirs = socket.socketpair()
             on_error.enter_context(ours)
             always.enter_context(theirs)
+            our_jobs, their_jobs = socket.socketpair()
+            on_error.enter_context(our_jobs)
+            always.enter_context(their_jobs)
             our_dumps, their_dumps = os.pipe()
             self._dumps = on_error.enter_context(io.FileIO(our_dumps))
             always.callback(os.close, their_dumps)
             os.set_blocking(our_dumps, False)
-            descriptors = (theirs.fileno(), their_dumps)
+            descriptors = (theirs.fileno(), their_jobs.fileno(), their_dumps)
             self._process = subprocess.Popen(  # noqa: S603 -- the same interpreter
                 [sys.executable, "-c", _PROGRAM, *map(str, (*descriptors, os.getpid(), *sys.path))],
                 stdin=subprocess.DEVNULL,
@@ -105,16 +109,14 @@ class TaskProcess(asyncio.Protocol):
                 self._process.wait()
                 raise OSError(f"no thread can watch it: {error}") from error
             on_error.pop_all()
-        self._ours = ours
-        self._connecting = loop.create_task(self._connect())
+        self._ours, self._our_jobs = ours, our_jobs
+        self._connecting = loop.create_task(self._connect(begin))
 
-    def send(self, message: ToChild) -> None:
-        """Sends a message as soon as the connection is open. Does nothing if the process has ended."""
-        data = encode_frame(message)
-        if self._transport is None:
-            self._unsent.append(data)
-        elif not self._transport.is_closing():
-            self._transport.write(data)
+    def send(self, message: ToMainThread | ToListener) -> None:
+        """Sends a message to a process that has reported Ready. Does nothing if the process has ended."""
+        transport = self._job_transport if isinstance(message, ToMainThread) else self._transport
+        if transport is not None and not transport.is_closing():
+            transport.write(encode_frame(message))
 
     def kill(self, why: str) -> None:
         """Kills the process and the programs it started. Callable from any thread."""
@@ -143,22 +145,17 @@ class TaskProcess(asyncio.Protocol):
         return "\n".join(["Child process, holding the GIL (most recent call last):", *reversed(own), ""])
 
     def wait(self, within_s: float) -> None:
-        """Waits until the process has ended, and closes its socket."""
+        """Waits until the process has ended, and closes its sockets."""
         self._reaper.join(within_s)
-        if self._transport is not None:
-            self._transport.close()
-        else:
-            self._connecting.cancel()
-            self._ours.close()
+        self._connecting.cancel()
+        (self._transport or self._ours).close()
+        (self._job_transport or self._our_jobs).close()
 
     # asyncio.Protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """The connection is open: sends what was waiting for it."""
+        """The connection is open."""
         self._transport = cast(asyncio.WriteTransport, transport)
-        for data in self._unsent:
-            self._transport.write(data)
-        self._unsent.clear()
 
     def data_received(self, data: bytes) -> None:
         """Reads messages. Kills the process if it sends anything else."""
@@ -181,8 +178,11 @@ class TaskProcess(asyncio.Protocol):
                     self.data_received(data)
         self._connection_ended()
 
-    async def _connect(self) -> None:
+    async def _connect(self, begin: Begin) -> None:
+        # The child never writes to this socket. Its transport closes itself when the child's end closes.
+        self._job_transport, _ = await self._loop.create_unix_connection(asyncio.Protocol, sock=self._our_jobs)
         await self._loop.create_unix_connection(lambda: self, sock=self._ours)
+        self.send(begin)
 
     def _reap(self) -> None:
         if hasattr(os, "waitid"):
@@ -228,8 +228,8 @@ class TaskProcess(asyncio.Protocol):
     def _report_end(self) -> None:
         if not self._has_reported_end:
             self._has_reported_end = True
-            if self._transport is not None:
-                self._transport.close()
+            for transport in filter(None, (self._transport, self._job_transport)):
+                transport.close()
             self._on_exit()
 
 

@@ -3,6 +3,7 @@
 import importlib
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -61,9 +62,9 @@ def statuses() -> Iterator[list[str]]:
         signal.disconnect(receive)
 
 
-def worker(redis_url: str) -> Worker:
+def worker(redis_url: str, **settings: Any) -> Worker:
     found = [value for value in vars(sys.modules["leaseforge.django.tasks"]).values() if isinstance(value, Task)]
-    return Worker(found, redis_url=redis_url)
+    return Worker(found, redis_url=redis_url, **settings)
 
 
 def run_jobs(redis_url: str) -> None:
@@ -88,6 +89,35 @@ def test_result_is_equal_when_it_is_read_back(tasks: Any) -> None:
 
     assert result.enqueued_at is not None
     assert tasks.add.get_result(result.id) == result
+
+
+@pytest.mark.parametrize("use_tz", [True, False])
+@pytest.mark.parametrize(
+    "variant", [{}, {"priority": 7}, {"queue_name": "other"}, {"run_after": 2020}, {"run_after": 2999}]
+)
+def test_first_attempt_gets_the_stored_result_without_reading_it(
+    tasks, backend, redis_url, monkeypatch, variant, use_tz
+):
+    if "run_after" in variant:
+        variant = {"run_after": datetime(variant["run_after"], 1, 1, tzinfo=UTC)}
+    read_job, reads, seen = Client.job, [], []
+
+    def compare(sender, task_result, **_):
+        seen.append((sender, len(reads), task_result, backend.get_result(task_result.id)))
+
+    monkeypatch.setattr(Client, "job", lambda *args, **kwargs: reads.append(args) or read_job(*args, **kwargs))
+    signals.task_started.connect(compare)
+    try:
+        with override_settings(USE_TZ=use_tz):
+            tasks.add.using(**variant).enqueue(1, b=2)
+            worker(redis_url, queues=["default", "other"]).run_until_idle(skip_delays=True)
+    finally:
+        signals.task_started.disconnect(compare)
+
+    [(sender, reads_before, result, stored)] = seen
+    assert (sender, reads_before) == (Backend, 0)
+    assert result.last_attempted_at == result.started_at >= stored.started_at
+    assert replace(result, started_at=stored.started_at, last_attempted_at=stored.last_attempted_at) == stored
 
 
 def test_rendered_template_is_an_argument_and_a_result(tasks: Any, redis_url: str) -> None:

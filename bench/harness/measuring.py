@@ -3,7 +3,9 @@
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Protocol
 
 from bench.harness.server import Bench, WorkloadFailed
@@ -78,7 +80,7 @@ class Meter:
         }
 
     def _python_cpu_s(self) -> float:
-        return sum(map(_cpu_s, self._pids)) if self._pids else time.process_time()
+        return sum(map(read_cpu_s, self._pids)) if self._pids else time.process_time()
 
 
 class SlowLog:
@@ -121,7 +123,16 @@ def wait_until(
         time.sleep(POLL_INTERVAL_S)
 
 
-def _cpu_s(pid: int) -> float:
+def list_process_tree(pid: int) -> list[int]:
+    """Returns a process and its descendants."""
+    children = []
+    for status in Path("/proc").glob("[0-9]*/status"):
+        with suppress(OSError):  # the process has ended
+            children += [int(status.parent.name)] if f"\nPPid:\t{pid}\n" in status.read_text() else []
+    return [pid, *(each for child in children for each in list_process_tree(child))]
+
+
+def read_cpu_s(pid: int) -> float:
     """Returns the CPU time of another process. Linux only, because it derives the clock id from the pid."""
     return time.clock_gettime((~pid << 3) | 2)
 

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from itertools import accumulate
 from pathlib import Path
 
-from bench.harness.measuring import Figures, percentile, wait_until
+from bench.harness.measuring import Figures, list_process_tree, percentile, wait_until
 from bench.harness.processes import checkout_environment
 from bench.harness.server import Bench, WorkloadFailed
 from bench.peers.peers import Peer, Program, start_programs
@@ -239,12 +239,8 @@ def _drain(runs: Path, jobs: int, check: Callable[[], None]) -> Figures:
 
 def _read_memory_mib(pid: int) -> float:
     """Returns the memory of a process and its descendants. A shared page counts in parts (PSS)."""
-    [own_kib] = re.findall(r"^Pss: +(\d+)", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.MULTILINE)
-    children = []
-    for status in Path("/proc").glob("[0-9]*/status"):
-        with suppress(OSError):  # the process has ended
-            children += [int(status.parent.name)] if f"\nPPid:\t{pid}\n" in status.read_text() else []
-    return int(own_kib) / 1024 + sum(map(_read_memory_mib, children))
+    totals = "".join(Path(f"/proc/{each}/smaps_rollup").read_text() for each in list_process_tree(pid))
+    return sum(map(int, re.findall(r"^Pss: +(\d+)", totals, re.MULTILINE))) / 1024
 
 
 @contextmanager

@@ -1,0 +1,16 @@
+"""An empty task of each kind."""
+
+from django_tasks import task
+
+import leaseforge
+from bench.features.apps.common import QUEUE
+
+
+@task(queue_name=QUEUE)
+def of_django(rows: object = None) -> None:
+    """Does nothing."""
+
+
+@leaseforge.task(queue=QUEUE)
+def native() -> None:
+    """Does nothing."""

@@ -1,0 +1,146 @@
+"""The ways to measure one side of a row. Each starts new processes on an empty server."""
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from bench.harness.measuring import Figures, Meter, list_process_tree, read_cpu_s, wait_until
+from bench.harness.processes import Children, checkout_environment, process_group
+from bench.harness.server import QUEUE, Bench, WorkloadFailed, bench_server
+from leaseforge import Client
+from tests.support.leaseforge_processes import ROOT, await_worker
+from tests.support.processes import Process
+
+APPS = "bench.features.apps"
+_WARM_UP_CALLS = 3
+_WARM_UP_JOBS = 100
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """`server` is the program of `bench`. With `checkout`, the processes use its code. `scale` multiplies counts."""
+
+    bench: Bench
+    server: str | None
+    checkout: Path | None
+    scale: float
+    env: Mapping[str, str] = field(default_factory=dict)
+
+    def scaled(self, count: int) -> int:
+        """Returns the number of items to measure."""
+        return max(2, round(count * self.scale))
+
+    def environment(self) -> dict[str, str]:
+        """Returns the variables for a producer or a worker."""
+        own = {"LEASEFORGE_REDIS_URL": self.bench.url, "LEASEFORGE_METRICS_ADDR": "off"}
+        return {**checkout_environment(self.checkout), **own, **self.env}
+
+    def produce(self, function: str, count: int, *, warm_up: int = 0) -> Figures:
+        """Calls a function of an application in a new process. Raises WorkloadFailed."""
+        argv = [sys.executable, "-m", "bench.features.producer", f"{APPS}.{function}", str(warm_up), str(count)]
+        env = {**os.environ, **self.environment()}
+        done = subprocess.run(argv, cwd=ROOT, env=env, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise WorkloadFailed(done.stderr[-2000:])
+        figures: Figures = json.loads(done.stdout.splitlines()[-1])
+        return figures
+
+    @contextmanager
+    def start(self, arguments: Sequence[str]) -> Iterator[Process]:
+        """Runs `python -m` with these arguments during the block."""
+        with process_group(self.bench) as start:
+            yield start([sys.executable, "-m", *arguments], cwd=ROOT, env=self.environment())
+
+
+Case = Callable[[Setup], Figures]
+"""Returns `python_us` and `redis_us` for each item, and the items `per_second`."""
+
+
+def enqueues(function: str, count: int) -> Case:
+    """Measures the calls of a producer."""
+    return lambda setup: setup.produce(function, setup.scaled(count), warm_up=_WARM_UP_CALLS)
+
+
+def runs(worker: Sequence[str], function: str, count: int) -> Case:
+    """Measures a worker and its child processes while they drain a full queue."""
+
+    def measure(setup: Setup) -> Figures:
+        jobs = setup.scaled(count)
+        with setup.start(worker) as process:
+            setup.produce(function, _WARM_UP_JOBS)
+            Children(setup.bench, [process]).wait_for(_WARM_UP_JOBS)
+            return _drain(setup, process, function, calls=jobs, completed=jobs, items=jobs)
+
+    return measure
+
+
+def child_calls(worker: Sequence[str], function: str, count: int) -> Case:
+    """Measures a worker while one job runs `count` children in a row."""
+
+    def measure(setup: Setup) -> Figures:
+        with setup.start(worker) as process:
+            setup.produce("native:enqueue_20_calls", 1)
+            Children(setup.bench, [process]).wait_for(21)
+            return _drain(setup, process, function, calls=1, completed=count + 1, items=count)
+
+    return measure
+
+
+def _drain(setup: Setup, worker: Process, function: str, *, calls: int, completed: int, items: int) -> Figures:
+    with Client(setup.bench.url) as client:
+        client.pause(QUEUE)
+        setup.produce(function, calls)
+        completed += setup.bench.count("completed")
+        meter = Meter(setup.bench, list_process_tree(worker.pid))
+        client.resume(QUEUE)
+    Children(setup.bench, [worker]).wait_for(completed)
+    return meter.stop(items)
+
+
+def starts(worker: Sequence[str], function: str) -> Case:
+    """Measures a worker from the start of its process until it has run a waiting job."""
+
+    def measure(setup: Setup) -> Figures:
+        setup.produce(function, 1)
+        meter = Meter(setup.bench)
+        with setup.start(worker) as process:
+            process.wait_for_output("first job")
+            return meter.stop(1) | {"python_us": sum(map(read_cpu_s, list_process_tree(process.pid))) * 1e6}
+
+    return measure
+
+
+def with_env(case: Case, **env: str) -> Case:
+    """Adds environment variables to the processes of a case."""
+    return lambda setup: case(replace(setup, env={**setup.env, **env}))
+
+
+def after_worker(worker: Sequence[str], case: Case) -> Case:
+    """Lets a worker publish its tasks first."""
+
+    def measure(setup: Setup) -> Figures:
+        with setup.start(worker) as process:
+            await_worker(process)
+            Children(setup.bench, [process]).stop()
+        return case(setup)
+
+    return measure
+
+
+def with_replica(case: Case) -> Case:
+    """Runs a case on a primary with one replica. The replica's CPU time does not count."""
+
+    def measure(setup: Setup) -> Figures:
+        with bench_server(setup.server) as primary, bench_server(setup.server) as replica:
+            primary.raw.config_set("repl-diskless-sync-delay", 0)
+            replica.raw.replicaof("127.0.0.1", primary.raw.get_connection_kwargs()["port"])
+            primary.raw.set("replicated", 1)
+            wait_until(lambda: int(primary.raw.execute_command("WAIT", 1, 100)), 1, description="replicas answer")
+            return case(replace(setup, bench=primary))
+
+    return measure

@@ -4,7 +4,7 @@ import importlib
 import sys
 from collections.abc import Iterator
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -20,7 +20,6 @@ from leaseforge.django import Backend, task_job, task_options
 from leaseforge.django.adapter import Adapter
 from leaseforge.django.compat import TaskResultDoesNotExist, signals, task_backends
 from leaseforge.django.results import Payload
-from leaseforge.model import mistakes
 from leaseforge.testing import run_task
 from tests.support import eventually_sync
 from tests.support.published_tasks import publish
@@ -92,14 +91,12 @@ def test_result_is_equal_when_it_is_read_back(tasks: Any) -> None:
 
 
 @pytest.mark.parametrize("use_tz", [True, False])
-@pytest.mark.parametrize(
-    "variant", [{}, {"priority": 7}, {"queue_name": "other"}, {"run_after": 2020}, {"run_after": 2999}]
-)
+@pytest.mark.parametrize("variant", [{}, {"priority": 7}, {"queue_name": "other"}, {"run_after": -1}, {"run_after": 1}])
 def test_first_attempt_gets_the_stored_result_without_reading_it(
     tasks, backend, redis_url, monkeypatch, variant, use_tz
 ):
     if "run_after" in variant:
-        variant = {"run_after": datetime(variant["run_after"], 1, 1, tzinfo=UTC)}
+        variant = {"run_after": datetime.now(UTC) + timedelta(days=variant["run_after"])}
     read_job, reads, seen = Client.job, [], []
 
     def compare(sender, task_result, **_):
@@ -438,12 +435,11 @@ def test_continue_of_a_step_sends_the_status_failed(tasks, redis_url, statuses):
     assert statuses == ["READY", "RUNNING", "FAILED"]
 
 
-def test_constant_key_that_names_an_argument_warns(tasks, caplog, monkeypatch):
-    monkeypatch.setattr(mistakes, "_logged", set())
+def test_constant_unique_key_that_names_an_argument_is_refused(tasks, monkeypatch):
+    monkeypatch.setattr("leaseforge.django.adapter.options_of", lambda _function: {"unique": "shop"})
 
-    Adapter(tasks.export).task.create_job(Payload(["acme"]), {})
-
-    assert "write unique=lambda shop: shop" in caplog.text
+    with pytest.raises(BadInput, match="write unique=lambda shop: shop"):
+        Adapter(tasks.export).task.create_job(Payload(["acme"]), {})
 
 
 def test_constant_key_does_not_depend_on_the_signature_below_a_decorator(tasks):

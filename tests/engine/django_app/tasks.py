@@ -166,7 +166,6 @@ def add_in_children(pairs: list[list[int]]) -> list[int]:
     return Steps().map("add", [task_job(add, a, b=b) for a, b in pairs])
 
 
-@task_options(unique="shop")
 @task()
 def export(shop: str) -> None:
     pass

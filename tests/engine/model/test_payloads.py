@@ -11,7 +11,7 @@ import msgspec
 import pytest
 from django.utils.safestring import SafeString
 from markupsafe import Markup
-from pydantic import BaseModel, Field, RootModel, SecretStr
+from pydantic import BaseModel, Field, RootModel, SecretStr, model_validator
 
 from leaseforge import BadInput, Context, Task, TaskError, named_job, task
 from leaseforge.core.transitions.idempotency import idempotency_fields
@@ -166,6 +166,31 @@ def test_unset_fields_that_a_default_would_not_restore_are_sent() -> None:
 
     assert received.model_dump() == event.model_dump()
     assert received.model_fields_set == {"id", "pet", "labels", "address"}
+
+
+def test_unset_fields_stay_unset_beside_values_that_pydantic_cannot_encode() -> None:
+    upload = msgspec.defstruct("Upload", [("change", Change), ("data", bytes)])
+
+    job = echo_task(upload).job(upload(Change(name="Ada"), b"\xff"))
+
+    assert job.payload == b'{"change":{"name":"Ada"},"data":"/w=="}'
+
+
+def test_a_job_validates_each_model_once() -> None:
+    validated = []
+
+    class Counted(Change):
+        @model_validator(mode="after")
+        def count(self) -> Any:
+            validated.append(self.name)
+            return self
+
+    changes = [Counted(name="Ada"), Counted(name="Bo")]
+    validated.clear()
+
+    echo_task(list[Counted]).job(changes)
+
+    assert validated == ["Ada", "Bo"]
 
 
 Fields = dict[str, str | float | list[str] | dict[str, Any] | None]

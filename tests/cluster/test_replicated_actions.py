@@ -150,7 +150,7 @@ def test_a_silent_replica_fails_a_request_unless_it_is_local(site, api):
     repeated = api.post("/api/jobs", json=job, headers=headers)
 
     assert [response.status_code for response in (local, refused, repeated)] == [201, 503, 200]
-    assert "idempotency key" in refused.json()["detail"]
+    assert "Idempotency-Key" in refused.json()["detail"]
 
 
 async def test_the_console_says_that_an_unconfirmed_change_may_have_taken_effect(site, client):

@@ -33,7 +33,7 @@ def journal() -> None:
 def migrate() -> None:
     """Create or update the tables in Postgres.
 
-    Run it before the first start and after each upgrade. Safe to repeat.
+    Run it before the first start, and before you start a new release. Safe to repeat.
     """
     from leaseforge.features.journal.migrate import migrate as apply_migrations  # needs the extra `postgres`
 
@@ -134,7 +134,6 @@ def status(as_json: bool) -> int:
                 "behind": f"{duration(state.behind_s)}, {count_of(state.waiting, 'change')}",
                 "last copy": state.copied_at,
                 "postgres": state.error or "ok",
-                "tables": "old: run `leaseforge journal migrate`" if state.pending_migrations else "",
             }
         )
         _print_queues(waiting)
@@ -146,7 +145,7 @@ def reconcile() -> None:
     """Restore jobs that Redis has lost.
 
     The process that copies jobs does this by itself. Use this command to be sure, for example after a restore drill.
-    Safe at any time: it never restores jobs that ended or were deleted.
+    Safe at any time: it never restores completed, cancelled or deleted jobs.
     """
     from leaseforge.features.journal.reconcile import reconcile as restore_lost_jobs  # needs the extra `postgres`
 

@@ -33,16 +33,16 @@ def test_setting_it_up_takes_two_commands(run: Run) -> None:
     assert steps[5].out.startswith("journal   off\n")
 
 
-def test_status_names_a_migration_that_only_new_features_need(run: Run, pg_dsn: str) -> None:
+def test_status_names_a_missing_migration(run: Run, pg_dsn: str) -> None:
     run("journal", "migrate")
     current = run("journal", "status")
-    asyncio.run(execute(pg_dsn, "DELETE FROM leaseforge.migrations WHERE name = '0002_steps'"))
+    asyncio.run(execute(pg_dsn, "DELETE FROM leaseforge.migrations WHERE abs(version) > 2"))
 
     old = run("journal", "status")
 
     assert "migrate" not in current.out
-    assert (old.code, "run `leaseforge journal migrate`" in old.out) == (ExitCode.OK, True)
-    assert run("journal", "status", "--json").json()["pending_migrations"] == ["0002_steps"]
+    assert (old.code, "run `leaseforge journal migrate`" in old.out) == (ExitCode.STORE_UNAVAILABLE, True)
+    assert run("journal", "status", "--json").json()["pending_migrations"][0] == "0003_dead_jobs"
 
 
 @pytest.mark.usefixtures("pg_dsn")

@@ -7,6 +7,7 @@ remembers the id of the last entry that it has copied, the cursor.
 import struct
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 import msgspec
@@ -23,7 +24,7 @@ from leaseforge.core.transitions.journal_setting import (
     queue_setting_call,
 )
 from leaseforge.model import limits
-from leaseforge.model.decoding import int_or_zero
+from leaseforge.model.decoding import datetime_or_none, int_or_zero
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import queue_key
 from leaseforge.store.call import Arg, Call, Pipeline, Plan, script_call
@@ -145,27 +146,36 @@ def list_unfinished_ids(queue: str, cursor: str = "") -> Plan[tuple[list[str], s
     Every job that is unfinished during all pages is returned, some more than once, unless `read_changes` names it.
     """
     state, _, place = (cursor or f"{UNFINISHED[0]} 0").partition(" ")
-    call: Call[tuple[list[str], str]] = script_call(
-        "list_unfinished",
-        queue,
-        (("place", place), ("limit", limits.MAX_BULK)),
-        lambda raw: ([entry.decode(errors="replace") for entry in raw[1]], raw[0].decode()),
-        set=queue_key(queue, state),
-    )
-    ids, place = yield from call
+    ids, place = yield from list_ids_call(queue, state, place)
     if place != "0":
         return ids, f"{state} {place}"
     following = UNFINISHED.index(state) + 1
     return ids, f"{UNFINISHED[following]} 0" if following < len(UNFINISHED) else ""
 
 
+def list_ids_call(queue: str, state: str, place: str) -> Call[tuple[list[str], str]]:
+    """Reads the ids of about 1,000 jobs in a state, and the place of the next page. Places begin and end with "0"."""
+    return script_call(
+        "list_ids",
+        queue,
+        (("place", place), ("limit", limits.MAX_BULK)),
+        lambda raw: ([entry.decode(errors="replace") for entry in raw[1]], raw[0].decode()),
+        set=queue_key(queue, state),
+    )
+
+
+def oldest_death_call(queue: str) -> Call[datetime | None]:
+    """Reads when the oldest dead job of a queue died."""
+    return script_call("read_oldest_death", queue, (), lambda raw: datetime_or_none(raw.decode()))
+
+
 def restore_jobs(queue: str, records: Sequence[JobRecord], revs: Sequence[int]) -> Plan[list[str]]:
     """Stores up to 100 jobs that Redis has lost, and returns `restored`, `exists` or `ended` for each.
 
     A scheduled or retrying job keeps its due time. A running one becomes ready; its old worker is fenced. Attempts and
-    failures are kept, and the job takes its unique key if no other job has it. An ended job that Redis lacks is not
-    stored. A job that Redis has is changed only if its rev is lower than the one in `revs`: then it gets the given
-    state, also an ended one.
+    failures are kept, and the job takes its unique key if no other job has it. A completed or cancelled job that
+    Redis lacks is not stored. A job that Redis has is changed only if its rev is lower than the one in `revs`: then it
+    gets the given state, also an ended one.
 
     Safe to repeat. Call `register_queue` first if the list of queues is lost too. Raises StoreFull if Redis is out of
     memory.

@@ -7,9 +7,9 @@ from leaseforge.model.errors import JournalUnavailable
 
 _LOCK = 4_713_200_641
 """Key of the advisory lock that two migrations at the same time share."""
-_OPTIONAL = frozenset({"0002_steps"})
-"""Migrations that only add something: programs work before and after them. They are recorded with a negative version,
-because a program refuses tables whose highest version it does not know."""
+_ADDITIVE = frozenset({"0002_steps", "0003_dead_jobs"})
+"""Migrations after which earlier releases still work. They are recorded with a negative version, because a program
+refuses tables whose highest version it does not know."""
 
 
 async def migrate(dsn: str) -> list[str]:
@@ -25,41 +25,34 @@ async def migrate(dsn: str) -> list[str]:
                 await connection.execute("SELECT pg_advisory_xact_lock($1)", _LOCK)
                 if await _prepare(connection) < version:
                     await connection.execute(sql)
-                    recorded = -version if name in _OPTIONAL else version
+                    recorded = -version if name in _ADDITIVE else version
                     await connection.execute("INSERT INTO leaseforge.migrations VALUES ($1, $2)", recorded, name)
                     applied.append(name)
         await check_schema(connection)
     return applied
 
 
-async def list_pending(dsn: str) -> list[str]:
-    """Returns the names of the migrations that `migrate` would apply. Raises JournalUnavailable as it does."""
-    async with connect(dsn) as connection:
-        applied, version = await _read_versions(connection)
-        _check_known(version)
-    return [name for name, _ in _migrations()[applied:]]
-
-
-async def check_schema(connection: Connection) -> None:
-    """Raises JournalUnavailable if the tables are missing, or not those of this version."""
+async def list_pending(connection: Connection) -> list[str]:
+    """Returns the names of the migrations that `migrate` would apply. Raises JournalUnavailable for newer tables."""
     applied, version = await _read_versions(connection)
-    if any(name not in _OPTIONAL for name, _ in _migrations()[applied:]):
-        raise JournalUnavailable(
-            "The journal's tables in Postgres are missing or old: run `leaseforge journal migrate`"
-        )
-    _check_known(version)
-
-
-def _check_known(version: int) -> None:
     if version > (known := len(_migrations())):
         raise JournalUnavailable(
             f"The journal's tables in Postgres have version {version}, but this program knows only {known}: "
             "update Leaseforge"
         )
+    return [name for name, _ in _migrations()[applied:]]
+
+
+async def check_schema(connection: Connection) -> None:
+    """Raises JournalUnavailable if the tables are missing, or not those of this version."""
+    if await list_pending(connection):
+        raise JournalUnavailable(
+            "The journal's tables in Postgres are missing or old: run `leaseforge journal migrate`"
+        )
 
 
 async def _read_versions(connection: Connection) -> tuple[int, int]:
-    """Returns the number of the last migration, and of the last one that is not optional; 0 if there is none."""
+    """Returns the number of the last migration, and of the last one that is not additive; 0 if there is none."""
     if await connection.fetchval("SELECT to_regclass('leaseforge.migrations')") is None:
         return 0, 0
     versions = [0, *(row["version"] for row in await connection.fetch("SELECT version FROM leaseforge.migrations"))]

@@ -150,8 +150,6 @@ def explain(error: Exception) -> str:
     match error:
         case asyncpg.UndefinedTableError() | asyncpg.InvalidSchemaNameError():
             return "Postgres has no tables for the journal: run `leaseforge journal migrate`"
-        case asyncpg.UndefinedColumnError():
-            return "The journal's tables in Postgres are too old for jobs with steps: run `leaseforge journal migrate`"
         case ssl.SSLCertVerificationError():
             advice = _CERTIFICATE_ADVICE.get(error.verify_code, _CA_ADVICE)
             return f"The certificate of Postgres is not trusted: {error.verify_message.rstrip('.')}. {advice}"

@@ -9,15 +9,18 @@ from leaseforge.core.transitions.enqueue import register_queue
 from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.features.journal.changes import (
     MAX_RESTORED,
+    UNFINISHED,
     JobRecord,
     JournalState,
     journal_state,
+    list_ids_call,
     list_unfinished_ids,
     queues_to_copy,
     read_records,
     restore_jobs,
 )
 from leaseforge.features.journal.copying import confirm, copy_batch, copy_changes, copy_jobs
+from leaseforge.features.journal.dead_jobs import forget_all_dead, forget_trimmed, list_dead, mark_dead_compared
 from leaseforge.features.journal.migrate import check_schema
 from leaseforge.features.journal.postgres import Connection, connect, transaction
 from leaseforge.features.journal.replies import restore_replies
@@ -37,6 +40,7 @@ from leaseforge.features.journal.tables import (
     save_setting,
 )
 from leaseforge.model.errors import JournalUnavailable
+from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 
 _RESTORED_BYTES = 4 * 1024 * 1024
@@ -54,11 +58,11 @@ class ReconcileResult:
 
 
 async def reconcile(store: Store, dsn: str) -> ReconcileResult:
-    """Compares all unfinished jobs in Postgres with Redis and restores those that Redis has lost.
+    """Compares all unfinished jobs in Postgres with Redis and restores those that Redis has lost. Dead jobs follow.
 
-    Keeps attempts and failures. Never restores a job that was deleted, or whose end reached Postgres. It may run at any
-    time, also several times at once and beside `run_journal`. Raises JournalUnavailable or StoreUnavailable; a repeated
-    call continues.
+    Keeps attempts and failures. Never restores a job that Postgres knows as deleted, completed or cancelled. It may run
+    at any time, also several times at once and beside `run_journal`. Raises JournalUnavailable or StoreUnavailable; a
+    repeated call continues.
     """
     restored = 0
     async with connect(dsn) as connection:
@@ -70,6 +74,10 @@ async def reconcile(store: Store, dsn: str) -> ReconcileResult:
         for queue in queues:
             await copy_changes(store, connection, queue.queue)
             async with aclosing(compare_queue(store, connection, queue.queue)) as pages:
+                async for jobs in pages:
+                    restored += jobs
+        for queue in queues:
+            async with aclosing(compare_dead_jobs(store, connection, queue.queue)) as pages:
                 async for jobs in pages:
                     restored += jobs
     return ReconcileResult(len(queues), restored)
@@ -86,6 +94,8 @@ async def sync_setting(
     setting = await read_setting(connection)
     cursors = await read_cursors(connection)
     if state.when_full and setting != (state.when_full, state.max_entries):
+        if not state.is_on:
+            await forget_all_dead(connection)
         await save_setting(connection, state.when_full, state.max_entries)
     lost_queues = cursors.keys() - {queue.queue for queue in state.queues}
     is_lost = not state.when_full and setting.max_entries > 0
@@ -118,13 +128,40 @@ async def compare_queue(store: Store, connection: Connection, queue: str) -> Asy
         else:
             missing = await _find_missing(store, queue, ids)
             in_order = [job_id for job_id in ids if job_id in missing]
-            yield await _restore_missing(store, connection, start, in_order) if missing else 0
+            yield await _restore_missing(store, connection, start, in_order, UNFINISHED) if missing else 0
             if start.coverage is Coverage.LOST:
                 yield await _compare_jobs(store, connection, start, [job_id for job_id in ids if job_id not in missing])
         await restore_replies(store, connection, queue, ids)
     async with _locked_cursor(store, connection, start) as cursor:
         await copy_batch(store, connection, cursor)
         cursor.coverage = Coverage.COMPLETE
+
+
+async def compare_dead_jobs(store: Store, connection: Connection, queue: str) -> AsyncGenerator[int, None]:
+    """Does the same for the dead jobs, if the queue has had a gap. Call it after `compare_queue` of all queues.
+
+    Dead jobs can wait, so they must not delay the others or take their memory.
+    """
+    async with transaction(connection):
+        start = await lock_cursor(connection, queue)
+    if start.dead_coverage is Coverage.COMPLETE:
+        return
+    await forget_trimmed(store, connection, queue)
+    place = "0"
+    while True:
+        ids, place = await store.run(list_ids_call(queue, JobState.DEAD, place))
+        yield await _compare_jobs(store, connection, start, ids) if ids else 0
+        if place == "0":
+            break
+    after = FIRST_ID
+    while ids := await list_dead(connection, queue, after):
+        after, missing = ids[-1], list(await _find_missing(store, queue, ids))
+        if start.dead_coverage is Coverage.LOST:
+            yield await _restore_missing(store, connection, start, missing, [JobState.DEAD])
+        else:
+            yield await _compare_jobs(store, connection, start, missing)
+    async with _locked_cursor(store, connection, start):
+        await mark_dead_compared(connection, queue)
 
 
 async def _list_pages(connection: Connection, queue: str) -> AsyncIterator[list[str]]:
@@ -165,7 +202,7 @@ async def _compare_jobs(store: Store, connection: Connection, start: Cursor, ids
     async with _locked_cursor(store, connection, start) as cursor:
         await copy_jobs(store, connection, cursor.queue, ids, cursor.entry)
         newer = await find_newer(connection, cursor.queue, ids)
-        return await _restore(store, connection, cursor.queue, newer, only_unfinished=False)
+        return await _restore(store, connection, cursor.queue, newer)
 
 
 async def _find_missing(store: Store, queue: str, ids: Sequence[str]) -> set[str]:
@@ -179,8 +216,10 @@ async def _find_missing(store: Store, queue: str, ids: Sequence[str]) -> set[str
     return missing
 
 
-async def _restore_missing(store: Store, connection: Connection, start: Cursor, ids: Collection[str]) -> int:
-    """Restores those jobs that Redis has lost. The others were deleted, or ended and were removed by retention.
+async def _restore_missing(
+    store: Store, connection: Connection, start: Cursor, ids: Collection[str], states: Sequence[str]
+) -> int:
+    """Restores those jobs that are still in `states`. The others were deleted, or ended and were removed by retention.
 
     Scripts write the end of a job to the stream before Redis forgets it. So once Postgres has all changes up to now, it
     knows which of the jobs have ended.
@@ -191,17 +230,17 @@ async def _restore_missing(store: Store, connection: Connection, start: Cursor, 
             await copy_batch(store, connection, cursor)
         if cursor.gaps != start.gaps:
             return 0
-        return await _restore(store, connection, cursor.queue, ids, only_unfinished=True)
+        return await _restore(store, connection, cursor.queue, ids, states)
 
 
 async def _restore(
-    store: Store, connection: Connection, queue: str, ids: Collection[str], *, only_unfinished: bool
+    store: Store, connection: Connection, queue: str, ids: Collection[str], states: Sequence[str] | None = None
 ) -> int:
     restored = 0
     jobs: list[JobRecord] = []
     revs: list[int] = []
     size = 0
-    async for job, rev in read_jobs(connection, queue, ids, only_unfinished=only_unfinished):
+    async for job, rev in read_jobs(connection, queue, ids, states=states):
         job_size = len(job.payload or b"") + len(job.result or b"") + sum(map(len, (job.steps or {}).values()))
         if len(jobs) == MAX_RESTORED or (jobs and size + job_size > _RESTORED_BYTES):
             restored += (await store.run(restore_jobs(queue, jobs, revs))).count("restored")

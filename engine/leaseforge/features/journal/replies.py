@@ -1,7 +1,7 @@
 """Gives waiting parents the outcomes of children that only Postgres still has.
 
-Queues are copied one after another, so Postgres can have the end of a child but not the reply in its parent. An ended
-job is not restored, so the workers' check of children would find nothing.
+Queues are copied one after another, so Postgres can have the end of a child but not the reply in its parent. A
+completed job is not restored, so the workers' check of children would find nothing.
 """
 
 from collections.abc import Sequence
@@ -27,7 +27,7 @@ async def restore_replies(store: Store, connection: Connection, queue: str, ids:
         ended = await find_ended(connection, child_queue, list(parents))
         in_redis = await store.run(search_all_queues(ended))  # these may have been retried or moved since
         lost = [job_id for job_id in ended if job_id not in in_redis]
-        async for child, _ in read_jobs(connection, child_queue, lost, only_unfinished=False):
+        async for child, _ in read_jobs(connection, child_queue, lost):
             await store.run(receive_replies_call(queue, [(parents[child.id], child.id, _outcome(child))]))
 
 

@@ -7,7 +7,7 @@ from datetime import datetime
 from leaseforge.features.journal.changes import journal_state
 from leaseforge.features.journal.migrate import check_schema, list_pending
 from leaseforge.features.journal.postgres import connect
-from leaseforge.features.journal.tables import Coverage, Cursor, read_copied_at, read_cursors
+from leaseforge.features.journal.tables import Cursor, read_copied_at, read_cursors
 from leaseforge.model.errors import JournalUnavailable
 from leaseforge.store.async_store import Store
 
@@ -40,7 +40,7 @@ class JournalStatus:
     error: str
     """Why Postgres cannot be used, and what to do; empty if it works."""
     pending_migrations: tuple[str, ...] = ()
-    """Migrations that only some jobs need. Copying stops at the first such job."""
+    """Migrations that `leaseforge journal migrate` would apply."""
 
     @property
     def waiting(self) -> int:
@@ -65,13 +65,13 @@ async def journal_status(store: Store, dsn: str) -> JournalStatus:
     pending: list[str] = []
     try:
         async with connect(dsn) as connection:
+            pending = await list_pending(connection)
             await check_schema(connection)
             cursors = await read_cursors(connection)
             copied_at = await read_copied_at(connection)
-        pending = await list_pending(dsn)
     except JournalUnavailable as failure:
         error = str(failure)
-    lost = {cursor.queue for cursor in cursors.values() if cursor.coverage is Coverage.LOST}
+    lost = {cursor.queue for cursor in cursors.values() if cursor.has_lost_jobs}
     queues = {queue.queue: QueueStatus(queue.waiting, queue.age_s, queue.queue in lost) for queue in state.queues}
     for name in lost - queues.keys():
         queues[name] = QueueStatus(0, 0.0, has_lost_jobs=True)

@@ -44,14 +44,14 @@ ON CONFLICT (queue, id) DO UPDATE SET
     updated_at = now(), missing_since = NULL
 WHERE (stored.created_at, stored.rev) <= (excluded.created_at, excluded.rev)
 """
-# A second statement, so that all other jobs are also copied to tables that do not have the column yet.
+# A second statement, because few jobs have steps.
 _WRITE_STEPS = """
 UPDATE leaseforge.jobs AS stored SET steps = new.steps
 FROM unnest($2::uuid[], $3::timestamptz[], $4::bigint[], $5::bytea[]) AS new (id, created_at, rev, steps)
 WHERE stored.queue = $1 AND (stored.id, stored.created_at, stored.rev) = (new.id, new.created_at, new.rev)
     AND stored.state <> 'removed' AND stored.steps IS DISTINCT FROM new.steps
 """
-_READ_CURSORS = "SELECT queue, entry, coverage, gaps FROM leaseforge.cursors"
+_READ_CURSORS = "SELECT queue, entry, coverage, gaps, dead_coverage FROM leaseforge.cursors"
 
 
 class Coverage(StrEnum):
@@ -73,6 +73,13 @@ class Cursor:
     coverage: Coverage
     gaps: int
     """Number of gaps found so far."""
+    dead_coverage: Coverage
+    """The same for dead jobs, which are compared later. A trigger notes their gaps."""
+
+    @property
+    def has_lost_jobs(self) -> bool:
+        """True if Redis has lost data, and its jobs are not all restored yet."""
+        return Coverage.LOST in (self.coverage, self.dead_coverage)
 
     def add_gap(self, coverage: Coverage) -> None:
         """Notes that changes are missing. If Redis has lost data, that stays until its jobs are restored."""
@@ -136,7 +143,7 @@ async def mark_removed(connection: Connection, queue: str, ids: Sequence[str]) -
     await connection.execute(
         "UPDATE leaseforge.jobs SET"
         " missing_since = now(), updated_at = now(), finished_at = coalesce(finished_at, now()),"
-        " rev = CASE WHEN finished_at IS NULL THEN rev + 1 ELSE rev END,"
+        " rev = CASE WHEN finished_at IS NULL OR state = 'dead' THEN rev + 1 ELSE rev END,"
         " state = $3, tags = '{}', created_by = NULL, error = NULL, record = '', payload = NULL, result = NULL"
         " WHERE queue = $1 AND id = ANY($2::uuid[]) AND missing_since IS NULL",
         queue,
@@ -201,22 +208,25 @@ async def find_waiting_parents(connection: Connection, queue: str, ids: Sequence
 
 
 async def read_jobs(
-    connection: Connection, queue: str, ids: Collection[str], *, only_unfinished: bool
+    connection: Connection, queue: str, ids: Collection[str], *, states: Sequence[str] | None = None
 ) -> AsyncIterator[tuple[JobRecord, int]]:
-    """Yields the jobs as Redis last stored them, in the order of `ids`, with their revs. Deleted ones are cancelled."""
+    """Yields the jobs as Redis last stored them, in the order of `ids`, with their revs.
+
+    With `states`, it leaves out jobs in other states. Deleted jobs are cancelled, and have no `created_at`.
+    """
     query = (
-        "SELECT * FROM leaseforge.jobs WHERE queue = $1 AND id = ANY($2::uuid[]) AND (finished_at IS NULL OR NOT $3)"
-        " ORDER BY array_position($2, id)"
+        "SELECT * FROM leaseforge.jobs WHERE queue = $1 AND id = ANY($2::uuid[])"
+        " AND ($3::text[] IS NULL OR state = ANY($3)) ORDER BY array_position($2, id)"
     )
     # No cursor: after an error its named statement would stay on a connection that PgBouncer gives to others.
     remaining = iter(ids)
     while page := list(islice(remaining, _PAGE_WITH_CONTENT)):
-        for row in await connection.fetch(query, queue, page, only_unfinished):
+        for row in await connection.fetch(query, queue, page, states):
             if row["state"] == REMOVED:
                 fields = {"type": row["type"].encode(), "state": JobState.CANCELLED.encode()}
             else:
                 fields = read_record_fields(row)
-            steps = msgspec.msgpack.decode(row["steps"], type=dict[str, bytes]) if row.get("steps") else None
+            steps = msgspec.msgpack.decode(row["steps"], type=dict[str, bytes]) if row["steps"] else None
             yield JobRecord(str(row["id"]), fields, row["payload"], row["result"], steps), row["rev"]
 
 
@@ -226,10 +236,15 @@ def read_record_fields(row: Row) -> dict[str, bytes]:
 
 
 async def delete_old_jobs(connection: Connection, *, keep_days: int) -> int:
-    """Deletes up to 1,000 jobs that ended more than `keep_days` days ago. Returns their number."""
+    """Deletes up to 1,000 jobs that ended more than `keep_days` days ago. Returns their number.
+
+    A dead job stays as long as Redis has it.
+    """
     answer = await connection.execute(
         "DELETE FROM leaseforge.jobs WHERE (queue, id) IN (SELECT queue, id FROM leaseforge.jobs"
-        " WHERE finished_at < now() - make_interval(days => $1) LIMIT $2 FOR UPDATE SKIP LOCKED)",
+        " WHERE finished_at < now() - make_interval(days => $1)"
+        " AND NOT EXISTS (SELECT FROM leaseforge.dead_jobs AS dead WHERE (dead.queue, dead.id) = (jobs.queue, jobs.id))"
+        " LIMIT $2 FOR UPDATE SKIP LOCKED)",
         keep_days,
         PAGE,
     )
@@ -253,7 +268,7 @@ async def save_setting(connection: Connection, when_full: str, max_entries: int)
 
 
 def _to_cursor(row: Row) -> Cursor:
-    return Cursor(row["queue"], row["entry"], Coverage(row["coverage"]), row["gaps"])
+    return Cursor(row["queue"], row["entry"], Coverage(row["coverage"]), row["gaps"], Coverage(row["dead_coverage"]))
 
 
 def _to_row(job: JobRecord) -> tuple[object, ...]:

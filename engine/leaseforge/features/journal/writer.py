@@ -13,10 +13,11 @@ from leaseforge.core.queries.find_queues import filter_call, filter_queues
 from leaseforge.core.queries.journal import QueueJournal
 from leaseforge.features.journal.changes import queues_to_copy
 from leaseforge.features.journal.copying import copy_changes
+from leaseforge.features.journal.dead_jobs import forget_trimmed_in_all_queues
 from leaseforge.features.journal.migrate import check_schema
 from leaseforge.features.journal.postgres import Connection, connect
-from leaseforge.features.journal.reconcile import compare_queue, sync_setting
-from leaseforge.features.journal.tables import Coverage, delete_old_jobs
+from leaseforge.features.journal.reconcile import compare_dead_jobs, compare_queue, sync_setting
+from leaseforge.features.journal.tables import Coverage, Cursor, delete_old_jobs
 from leaseforge.model.errors import LeaseforgeError
 from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.observability import log_events
@@ -83,9 +84,11 @@ async def run_journal(
                     waiting = await writer.copy_all(connection)
                     delays.reset()
                     writer.progress.error = ""
-                    if time.monotonic() >= clean_at and await delete_old_jobs(connection, keep_days=keep_days) == 0:
-                        clean_at = time.monotonic() + _CLEAN_EVERY_S
                     pause_s = pause_after_copy(time.monotonic() - started, waiting, every_s=every_s)
+                    await writer.compare_dead_jobs(connection, copy_every_s=every_s)
+                    if time.monotonic() >= clean_at and await delete_old_jobs(connection, keep_days=keep_days) == 0:
+                        await forget_trimmed_in_all_queues(store, connection)
+                        clean_at = time.monotonic() + _CLEAN_EVERY_S
                     await _pause(stop, pause_s * writer.pause_factor())
         except LeaseforgeError as error:
             writer.progress.error = str(error)
@@ -106,6 +109,7 @@ class _Writer:
         self._stop = stop
         self._holder = secrets.token_hex(8)
         self._idle: list[QueueJournal] = []
+        self._with_dead_gap: list[Cursor] = []
         self._read_all_at = 0.0
         self._queues = 0
         self._has_copied = False
@@ -115,6 +119,7 @@ class _Writer:
 
         Returns how full the fullest stream still is: 0 if nothing waits, 1 at its maximum length.
         """
+        self._with_dead_gap = []
         if not await self._is_leader():
             return 0.0
         state, cursors = await sync_setting(self._store, connection, await self._find_unchanged())
@@ -122,6 +127,8 @@ class _Writer:
         waiting = 0
         for queue in await self._store.run(queues_to_copy(state, cursors)):
             cursor = cursors.get(queue.queue)
+            if cursor and cursor.dead_coverage is not Coverage.COMPLETE:
+                self._with_dead_gap.append(cursor)
             # Redis remembers the last copied entry. If it is another one than in Postgres, one of them has lost data.
             if queue.waiting or not cursor or cursor.entry != queue.copied or cursor.coverage is not Coverage.COMPLETE:
                 self._has_copied = True
@@ -129,6 +136,23 @@ class _Writer:
             elif queue.is_on and queue.copied:
                 self._idle.append(queue)
         return waiting / max(state.max_entries, 1)
+
+    async def compare_dead_jobs(self, connection: Connection, *, copy_every_s: float) -> None:
+        """Compares the dead jobs of the queues that had a gap. That can take minutes, so it keeps copying changes."""
+        copy_at = time.monotonic() + copy_every_s
+        for cursor in self._with_dead_gap:
+            restored = 0
+            async with aclosing(compare_dead_jobs(self._store, connection, cursor.queue)) as pages:
+                async for jobs in pages:
+                    restored += jobs
+                    self.progress.restored += jobs
+                    if time.monotonic() >= copy_at:
+                        await self.copy_all(connection)
+                        copy_at = time.monotonic() + copy_every_s
+                    if self._stop.is_set() or not self.progress.is_leader:
+                        return
+            if restored:
+                log.warning(log_events.JOURNAL_DEAD_RESTORED, queue=cursor.queue, restored=restored)
 
     async def _find_unchanged(self) -> list[QueueJournal]:
         """Finds the idle queues that still have no new entry, without a call for each."""

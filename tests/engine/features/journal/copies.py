@@ -4,7 +4,7 @@ from typing import Any
 
 from leaseforge.features.journal.copying import copy_changes
 from leaseforge.features.journal.postgres import connect
-from leaseforge.features.journal.reconcile import compare_queue, sync_setting
+from leaseforge.features.journal.reconcile import compare_dead_jobs, compare_queue, sync_setting
 from leaseforge.features.journal.tables import Coverage
 from leaseforge.store.async_store import Store
 from tests.support.index_audit import audit_index
@@ -19,6 +19,8 @@ async def copy_all(store: Store, dsn: str, queue: str = "line") -> None:
             cursor, changes = await copy_changes(store, connection, queue)
             if cursor.coverage is not Coverage.COMPLETE:
                 assert [restored async for restored in compare_queue(store, connection, queue) if restored] == []
+            elif cursor.dead_coverage is not Coverage.COMPLETE:
+                assert not any([restored async for restored in compare_dead_jobs(store, connection, queue)])
             elif not changes.waiting:
                 return
 

@@ -1,6 +1,7 @@
 """Migrations create the tables once, whoever runs them, and refuse tables of a newer version."""
 
 import asyncio
+from importlib.resources import files
 
 import asyncpg
 import pytest
@@ -10,19 +11,22 @@ from leaseforge.features.journal.reconcile import reconcile
 from leaseforge.model.errors import JournalUnavailable
 from leaseforge.store.async_store import Store
 from tests.engine.features.journal.conftest import execute
+from tests.releases.add import MIGRATIONS_TABLE
+
+MIGRATIONS = ["0001_jobs", "0002_steps", "0003_dead_jobs"]
 
 
 async def test_several_processes_migrate_at_once_and_each_migration_runs_once(empty_dsn: str) -> None:
     applied = await asyncio.gather(*(migrate(empty_dsn) for _ in range(4)))
 
-    assert [name for names in applied for name in names] == ["0001_jobs", "0002_steps"]
+    assert [name for names in applied for name in names] == MIGRATIONS
     assert await migrate(empty_dsn) == []
 
 
 async def test_owner_of_a_prepared_schema_needs_no_right_on_the_database(empty_dsn: str) -> None:
     await execute(empty_dsn, "CREATE ROLE schema_owner LOGIN; CREATE SCHEMA leaseforge AUTHORIZATION schema_owner")
 
-    assert await migrate(empty_dsn.replace("//postgres@", "//schema_owner@")) == ["0001_jobs", "0002_steps"]
+    assert await migrate(empty_dsn.replace("//postgres@", "//schema_owner@")) == MIGRATIONS
 
 
 async def test_tables_of_a_newer_version_are_refused(dsn: str, store: Store) -> None:
@@ -33,6 +37,16 @@ async def test_tables_of_a_newer_version_are_refused(dsn: str, store: Store) -> 
     for refused in (migrate(dsn), reconcile(store, dsn)):
         with pytest.raises(JournalUnavailable, match=r"version 99.*update Leaseforge"):
             await refused
+
+
+async def test_old_tables_are_refused_until_they_are_migrated(empty_dsn: str, store: Store) -> None:
+    first = (files("leaseforge.features.journal") / "migrations" / "0001_jobs.sql").read_text()
+    await execute(empty_dsn, f"{MIGRATIONS_TABLE}{first} INSERT INTO leaseforge.migrations VALUES (1, '0001_jobs')")
+
+    with pytest.raises(JournalUnavailable, match="run `leaseforge journal migrate`"):
+        await reconcile(store, empty_dsn)
+
+    assert await migrate(empty_dsn) == MIGRATIONS[1:]
 
 
 async def test_missing_tables_are_explained(empty_dsn: str, store: Store) -> None:

@@ -24,7 +24,7 @@ from tests.support.live_queue import LiveQueue
 
 
 def fill(live_queue: LiveQueue, count: int) -> tuple[set[str], set[str]]:
-    """Brings `count` jobs into all states. Returns the unfinished ones and the ended ones."""
+    """Brings `count` jobs into all states. Returns the unfinished ones and the ended ones. A seventh is dead."""
     share = count // 7
     unfinished, ended = set(), set()
     for _ in range(share):
@@ -69,9 +69,10 @@ async def test_after_flushall_every_unfinished_job_runs_once_and_no_ended_one_ag
 
     result = await reconcile(store, journal_dsn)
 
-    assert result.restored == len(unfinished)
+    assert result.restored == len(unfinished) + jobs // 7
     assert run_all(live_queue) == Counter(unfinished)
-    assert not ended & {job.id for state in JobState for job in live_queue.jobs(state)}
+    states = Counter(job.state for state in JobState for job in live_queue.jobs(state) if job.id in ended)
+    assert states == {JobState.DEAD: jobs // 7}
 
 
 @pytest.mark.parametrize("page", [2, "x" * 100_000], ids=["small", "large"])
@@ -152,7 +153,7 @@ async def test_several_reconcilers_at_once_restore_each_job_once(
 
     results = await asyncio.gather(*(reconcile(store, journal_dsn) for _ in range(3)))
 
-    assert sum(result.restored for result in results) == len(unfinished)
+    assert sum(result.restored for result in results) == len(unfinished) + 210 // 7
     assert run_all(live_queue) == Counter(unfinished)
 
 

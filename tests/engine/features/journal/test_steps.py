@@ -1,25 +1,19 @@
 """The journal copies and restores steps, and its tables fit the release before them."""
 
 import random
-from importlib.resources import files
 
 import pytest
 
 from leaseforge.core.queries.steps import list_approvals
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
-from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.core.transitions.steps import signal_job
 from leaseforge.core.transitions.worker import Outcome
-from leaseforge.features.journal.migrate import list_pending, migrate
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.reconcile import reconcile
-from leaseforge.model.errors import JournalUnavailable
 from leaseforge.model.steps import StepError, StepKind
 from leaseforge.store.async_store import Store
-from tests.engine.features.journal.conftest import execute
 from tests.engine.features.journal.copies import Backup, copy_all
-from tests.releases.add import MIGRATIONS_TABLE
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import child_of, finish_part, load, save, start, start_children, steps_of, suspend
 
@@ -125,25 +119,8 @@ async def test_deleting_a_job_erases_its_steps(
     assert await database.fetchval("SELECT steps IS NULL FROM leaseforge.jobs")
 
 
-async def test_the_release_before_steps_still_sees_the_version_that_it_knows(database: Connection) -> None:
+async def test_earlier_releases_still_see_the_version_that_they_know(database: Connection) -> None:
     assert await database.fetchval("SELECT max(version) FROM leaseforge.migrations") == 1
-
-
-async def test_only_jobs_with_steps_need_the_migration(empty_dsn: str, store: Store, live_queue: LiveQueue) -> None:
-    first = (files("leaseforge.features.journal") / "migrations" / "0001_jobs.sql").read_text()
-    await execute(empty_dsn, f"{MIGRATIONS_TABLE}{first} INSERT INTO leaseforge.migrations VALUES (1, '0001_jobs')")
-    await store.run(enable_journal(max_entries=100_000, when_full="refuse"))
-    live_queue.add()
-    await copy_all(store, empty_dsn)
-    live_queue.raw.flushdb()
-    assert (await reconcile(store, empty_dsn)).restored == 1
-
-    save(live_queue, live_queue.claim_one(), "charge")
-    with pytest.raises(JournalUnavailable, match="run `leaseforge journal migrate`"):
-        await copy_all(store, empty_dsn)
-
-    assert await list_pending(empty_dsn) == await migrate(empty_dsn) == ["0002_steps"]
-    await copy_all(store, empty_dsn)
 
 
 @pytest.mark.parametrize("has_backup", [False, True], ids=["empty Redis", "older backup"])

@@ -1,4 +1,4 @@
--- list_unfinished: reads the ids of one set of unfinished jobs, in pages
+-- list_ids: reads the ids of the jobs in one state, in pages
 --
 -- Returns each job that stays in the set during all pages. A job may be returned twice.
 --
@@ -8,7 +8,7 @@
 -- returns position of the next page or 0, ids
 -- flags no-writes
 -- uses queue
-local function list_unfinished(K, A)
+local function list_ids(K, A)
   local found = redis.call('ZSCAN', K.set, A[1], 'COUNT', A[2])
   local ids, is_ready = {}, K.set == PREFIX .. 'ready'
   for i = 1, #found[2], 2 do

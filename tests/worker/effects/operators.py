@@ -109,6 +109,7 @@ class Operator:
         """Makes the job so old that the next sweep removes it."""
         if job.parent:
             self._rewinds[job.id].append(frozenset())
+        await self._client.set_limits(job.queue, dead_keep_for=86_400)
         return bool(self._redis.zadd(queue_key(job.queue, job.state), {job.id: 1}, xx=True, ch=True))
 
     async def run_now(self, job: Job) -> bool:

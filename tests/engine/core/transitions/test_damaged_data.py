@@ -7,7 +7,7 @@ import pytest
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.job_actions import DeleteOptions, delete_job, retry_job
-from leaseforge.core.transitions.queue_actions import purge_queue
+from leaseforge.core.transitions.queue_actions import configure_queue, purge_queue
 from leaseforge.model.jobs import JobState
 from tests.support.live_queue import LiveQueue
 
@@ -144,6 +144,7 @@ def test_a_foreign_member_of_an_ended_set_goes_with_its_age(live_queue: LiveQueu
     for state in ("completed", "cancelled", "dead"):
         live_queue.raw.zadd(live_queue.key(state), {"junk": 1})
     live_queue.foreign = 3
+    live_queue.run(configure_queue(live_queue.name, {"dead_keep_ms": 60_000}))
 
     assert live_queue.sweep().trimmed == 3
 
@@ -175,6 +176,7 @@ def test_a_second_place_in_a_timed_set_is_dropped_when_its_time_comes(live_queue
 def test_a_second_place_in_an_ended_set_is_dropped_and_the_job_lives(live_queue: LiveQueue, state: str) -> None:
     job_id = live_queue.add(payload=b"alive")
     live_queue.raw.zadd(live_queue.key(state), {job_id: 1})
+    live_queue.run(configure_queue(live_queue.name, {"dead_keep_ms": 60_000}))
 
     assert live_queue.sweep().trimmed == 0
 

@@ -7,6 +7,7 @@ import pytest
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.transitions.job_actions import delete_job, requeue_job, retry_job
 from leaseforge.core.transitions.mark_error_known import mark_error_known
+from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.search.find import find_jobs
 from leaseforge.model.errors import BadInput, ErrorGroupNotFound
@@ -68,6 +69,7 @@ def delete(live_queue: LiveQueue, job_id: str) -> None:
 
 
 def trim(live_queue: LiveQueue, job_id: str) -> None:
+    live_queue.run(configure_queue(live_queue.name, {"dead_keep_ms": 60_000}))
     live_queue.age("dead", [job_id], 100 * 86_400_000)
     assert live_queue.sweep().trimmed == 1
 

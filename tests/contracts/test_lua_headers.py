@@ -17,7 +17,15 @@ pytestmark = pytest.mark.slow
 
 ALL_SCRIPTS = [(library, name) for library in (SCRIPTS, AUTH) for name in library.names()]
 CALLS = sample_calls()
-OF_NO_QUEUE = {"add_statistics", "bulk_create", "bulk_change_state", "bulk_save_progress", "bulk_list", "bulk_keep"}
+OF_NO_QUEUE = {
+    "add_statistics",
+    "bulk_create",
+    "bulk_change_state",
+    "bulk_save_progress",
+    "bulk_list",
+    "bulk_keep",
+    "bulk_report_history",
+}
 OF_NO_QUEUE |= {"pin_queues", "publish_task_options"}
 WITHOUT_ENTRY = {"trim"}
 """Scripts that change jobs without an entry in the journal: Postgres keeps ended jobs for longer than Redis."""

@@ -5,6 +5,7 @@ import signal
 
 import structlog
 
+from leaseforge.features.bulk.history_search import run_history_searches
 from leaseforge.features.journal.metrics import journal_metrics
 from leaseforge.features.journal.writer import JournalProgress, run_journal
 from leaseforge.observability import log_events
@@ -48,12 +49,15 @@ async def _copy_until_signal(settings: JournalCommandSettings) -> None:
         await store.check()
         with probes as metrics:
             log.info(log_events.JOURNAL_STARTED, metrics=metrics)
-            await run_journal(
-                store,
-                settings.journal.pg_dsn,
-                stop=stop,
-                heartbeats=heartbeats,
-                progress=progress,
-                keep_days=settings.journal.keep_days,
-            )
+            async with asyncio.TaskGroup() as tasks:
+                searches = tasks.create_task(run_history_searches(store, settings.journal.pg_dsn))
+                await run_journal(
+                    store,
+                    settings.journal.pg_dsn,
+                    stop=stop,
+                    heartbeats=heartbeats,
+                    progress=progress,
+                    keep_days=settings.journal.keep_days,
+                )
+                searches.cancel()
     log.info(log_events.JOURNAL_STOPPED)

@@ -18,6 +18,7 @@ from leaseforge.core.queries.restorable import DeletionPeriod, find_restorable
 from leaseforge.features.bulk.actions import check_request, get_operation, list_operations
 from leaseforge.features.bulk.calls import keep_call
 from leaseforge.features.bulk.effects import describe_effects
+from leaseforge.features.bulk.error_titles import add_messages
 from leaseforge.features.bulk.model import (
     REPLAY_ACTIONS,
     RUN_ACTIONS,
@@ -80,7 +81,7 @@ async def _load_list(store: Store, _snapshot: Snapshot, tab: str, offset: int) -
 
 
 async def _read_view(store: Store, operation_id: str) -> OperationView:
-    operation = await store.run(get_operation(operation_id))
+    operation = await store.run(add_messages(await store.run(get_operation(operation_id))))
     started = await store.run(
         list_operations((BulkState.RUNNING, BulkState.PAUSED, BulkState.STOPPED), limit=limits.MAX_PAGE)
     )

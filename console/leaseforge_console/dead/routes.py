@@ -9,6 +9,7 @@ from litestar.params import FromQuery
 from leaseforge.core.queries.error_groups import read_largest_groups
 from leaseforge.core.queries.jobs import Page
 from leaseforge.features.bulk.actions import list_operations
+from leaseforge.features.bulk.error_titles import add_messages
 from leaseforge.features.bulk.model import REPLAY_ACTIONS, BulkState
 from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import ErrorGroup, JobState
@@ -42,7 +43,7 @@ async def _load(store: Store, _snapshot: Snapshot, queue: str | None) -> _Data:
     paused = await store.run(list_operations([BulkState.PAUSED]))
     retries = [each for each in paused.items if each.order.action in REPLAY_ACTIONS]
     trials = [each for each in retries if OperationView(each).is_trial_over][:MAX_TRIALS]
-    return groups, [await read_results(store, each) for each in trials]
+    return groups, [await read_results(store, await store.run(add_messages(each))) for each in trials]
 
 
 @get(["/failed", "/dlq"], before_request=refuse_unknown(), **permission(Permission.DLQ_READ))

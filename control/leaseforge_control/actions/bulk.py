@@ -6,21 +6,18 @@ BulkNotFound, and BulkNotPossible if the operation's state does not allow the ac
 
 from dataclasses import replace
 
-from leaseforge.core.queries.error_groups import get_error_group
 from leaseforge.features.bulk import actions as engine
-from leaseforge.features.bulk.model import BulkGroup, BulkOperation, BulkPace, BulkRequest
+from leaseforge.features.bulk.error_titles import describe_selected_errors
+from leaseforge.features.bulk.model import BulkOperation, BulkPace, BulkRequest
 from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model.query import JobQuery
 from leaseforge.observability import log_events
-from leaseforge.store.async_store import Store
 from leaseforge.store.call import Plan
 from leaseforge_control.actions.bulk_permissions import check_bulk_permission, limit_request, touched_queues
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.task_access import authorize_move
 from leaseforge_control.background.wakeup import WakeupEvent
 
-MAX_ABOUT = 200
-MAX_NAMED_ERRORS = 3
 MAX_AUDITED_QUERY = 500
 
 
@@ -38,7 +35,7 @@ async def create_operation(
     _authorize(context, request)
     if request.change.to_queue is not None:
         await authorize_move(context, request.query, request.change.to_queue)
-    request = replace(request, about=await _describe_errors(context.store, request))
+    request = replace(request, about=await context.store.run(describe_selected_errors(request, with_messages=False)))
     about = {"about": request.about} if request.about else {}
     context.note(action=request.action, **audit_fields(request.query), **about)
     if change := str(request.change):
@@ -55,22 +52,6 @@ def audit_fields(query: JobQuery) -> dict[str, str | int]:
     if len(text := str(query)) <= MAX_AUDITED_QUERY:
         return {"q": text}
     return {"q": str(query.without("id"))[:MAX_AUDITED_QUERY] + "…", "ids": len(query.values("id"))}
-
-
-async def _describe_errors(store: Store, request: BulkRequest) -> str:
-    """Returns kind and message of the first selected error groups, or ""."""
-    queues, selected = request.query.values("queue"), request.groups
-    if not selected and len(queues) == 1:
-        selected = tuple(BulkGroup(queues[0], key) for key in request.query.values("group"))
-    groups = [await store.run(get_error_group(each.queue, each.group)) for each in selected[:MAX_NAMED_ERRORS]]
-    names = [_shorten(group.title, MAX_ABOUT // len(groups)) for group in groups if group]
-    more = len(selected) - len(names)
-    return "; ".join(names) + (f" and {more} more" if names and more else "")
-
-
-def _shorten(text: str, limit: int) -> str:
-    """Cuts a long text at the end of a word."""
-    return text if len(text) <= limit else f"{text[:limit].rsplit(' ', 1)[0][: limit - 1]}…"
 
 
 async def run_operation(

@@ -78,15 +78,24 @@ class Reader:
         """Counts the jobs that `find_jobs` finds."""
         return await self.store.run(count_jobs(await limit_search(self.store, self.identity, query)))
 
-    async def search_history(self, *, created_by: str | None, **filters: Any) -> "HistoryPage | None":
-        """Searches the journal. A producer finds only its own jobs. Returns None if there is nothing to search."""
+    async def search_history(
+        self, *, queue: str | None, tag: str | None, created_by: str | None, **filters: Any
+    ) -> "HistoryPage | None":
+        """Searches the journal. Returns None if there is nothing to search. Raises QueueNotPermitted.
+
+        A producer finds only its own jobs. A search by field covers the caller's queues.
+        """
         if not self.identity.can(Permission.JOBS_READ):
             if created_by not in (None, self.identity.username):
                 return None
             created_by = self.identity.username
         if self.history is None:
             return None
-        return limit(self.identity, await self.history.search(created_by=created_by, **filters))
+        queues: tuple[str, ...] | None = (queue,) if queue else None
+        if tag and self.identity.queues is not None:
+            query = await limit_search(self.store, self.identity, JobQuery().narrow(queue=queue, tag=tag))
+            queues = query.values("queue") or None
+        return limit(self.identity, await self.history.search(queues=queues, tag=tag, created_by=created_by, **filters))
 
 
 async def load_job(store: Store, history: "JobHistory | None", job_id: str, *, with_deleted: bool = False) -> Job:

@@ -19,7 +19,7 @@ local function correct_reason(K, id, kind, message)
   end
   local job_type = job.type or 'unknown'
   leave_group(id, job.fp)
-  local group = record_error(K, kind .. ':' .. job_type, { type = job_type, kind = kind, message = message })
+  local group = record_error(K, kind .. ':' .. job_type, { type = job_type, kind = kind, message = message, id = id })
   join_group(id, group, NOW_TEXT)
   update_job(job, { reason = kind, fp = group, error_kind = kind, error = string.sub(message, 1, 60) })
 end

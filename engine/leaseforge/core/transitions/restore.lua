@@ -34,7 +34,7 @@ local function restore(K, A)
     deleted_by = false, ready_at = job.ready_at or false, finished_at = job.finished_at or false,
     waits = to == 'scheduled' and job.waits }
   if to == 'dead' then
-    fields.fp = restore_group(K, job)
+    fields.fp = restore_group(K, job.id, job)
   end
   change_state(job, to, fields, text(int_or_zero(job.due or job.finished_at)))
   count('restored')

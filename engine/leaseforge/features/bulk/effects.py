@@ -35,6 +35,9 @@ _ON_WAITS = {
 def describe_effects(operation: BulkOperation) -> list[Effect]:
     """Returns the warnings that apply to the counted jobs."""
     action, counts, effects = operation.order.action, operation.counts, []
+    if counts.in_history:
+        title = f"{plural(counts.in_history, 'job is', 'jobs are')} only in the job history."
+        effects.append((title, "Such jobs are erased for good. This cannot be undone."))
     if counts.ordered and action in _ON_LINES:
         text = _MOVED_DEAD if operation.order.is_move_of_dead_jobs else _ON_LINES[action]
         effects.append((f"{plural(counts.ordered, 'job is', 'jobs are')} ordered.", text))

@@ -16,6 +16,7 @@ from leaseforge.features.bulk.model import (
     BulkRequest,
     BulkSample,
     BulkState,
+    HistorySearch,
 )
 from leaseforge.model.decoding import Fields, datetime_or_none, int_or_zero
 from leaseforge.model.errors import BadInput
@@ -80,6 +81,7 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
             stop_at_failure_rate=float(fields["stop_at"]) if fields.get("stop_at") else None,
         )
         state = BulkState(fields["state"])
+        history_search = HistorySearch(fields.get("history_search", ""))
     except (BadInput, KeyError, ValueError, msgspec.MsgspecError):
         return None
     problem = order.query.problem and f"its query is no longer valid: {order.query.problem}"
@@ -113,6 +115,8 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
         errors=_decoded(fields.get("errors"), tuple[BulkError, ...], ()),
         trial_size=int_or_zero(fields.get("trial_size")),
         is_draft=fields.get("draft") == "1" and not int_or_zero(fields.get("run")),
+        history_search=history_search,
+        history_seen_at=datetime_or_none(fields.get("history_seen_at")),
     )
 
 

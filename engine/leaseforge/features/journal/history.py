@@ -1,6 +1,6 @@
 """Finds ended jobs in Postgres, also those that Redis no longer has."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -8,7 +8,7 @@ from datetime import datetime
 from leaseforge.core.queries.journal import read_journal_call
 from leaseforge.features.journal.changes import read_changes
 from leaseforge.features.journal.postgres import Connection, ConnectionPool, Row
-from leaseforge.features.journal.tables import lock_cursor, mark_removed, read_record_fields
+from leaseforge.features.journal.tables import HAS_SEARCH_VALUES, lock_cursor, mark_removed, read_record_fields
 from leaseforge.model.decoding import read_job
 from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
 from leaseforge.model.jobs import ENDED, Job, JobState
@@ -25,19 +25,20 @@ _READ_JOB = (
     " WHERE queue = $1 AND id = $2 AND finished_at IS NOT NULL AND state <> 'removed'"
 )
 # Postgres plans it anew for each call, so conditions whose value is null cost nothing.
-_SEARCH = """
+_SEARCH = f"""
 SELECT queue, id, record, NULL AS payload, NULL AS result, created_at FROM leaseforge.jobs
 WHERE finished_at IS NOT NULL AND state <> 'removed'
-    AND ($2::text IS NULL OR queue = $2)
+    AND ($2::text[] IS NULL OR queue = ANY($2))
     AND ($3::text IS NULL OR type = $3)
     AND ($4::text IS NULL OR state = $4)
-    AND ($5::text IS NULL OR (tags @> ARRAY[$5] AND tags <> '{}'))
+    AND ($5::text IS NULL OR (tags @> ARRAY[$5] AND tags <> '{{}}')
+        OR (leaseforge.search_values(record) @> ARRAY[$5] AND {HAS_SEARCH_VALUES}))
     AND ($6::text IS NULL OR created_by = $6)
     AND ($7::timestamptz IS NULL OR created_at >= $7)
     AND ($8::timestamptz IS NULL OR created_at < $8)
     AND ($9::timestamptz IS NULL OR (created_at, id) < ($9, $10::uuid))
 ORDER BY created_at DESC, id DESC LIMIT $1
-"""
+"""  # noqa: S608 (only a constant is inserted)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +79,7 @@ class JobHistory:
     async def search(
         self,
         *,
-        queue: str | None = None,
+        queues: Sequence[str] | None = None,
         type: str | None = None,
         state: JobState | None = None,
         tag: str | None = None,
@@ -90,7 +91,7 @@ class JobHistory:
     ) -> HistoryPage:
         """Returns a page of ended jobs that match all values, also of those that Redis still has.
 
-        `place` is `next` of the page before.
+        `tag` also matches a search field, as in `order:4711`. `place` is `next` of the page before.
         """
         if state is not None and state not in ENDED:
             raise BadInput([FieldProblem("state", "must be completed, dead or cancelled: only ended jobs are listed")])
@@ -99,7 +100,7 @@ class JobHistory:
             rows = await connection.fetch(
                 _SEARCH,
                 limit + 1,
-                _text(queue),
+                [_text(queue) for queue in queues] if queues else None,
                 _text(type),
                 state,
                 _text(tag),

@@ -3,11 +3,22 @@
 from importlib.resources import files
 
 from leaseforge.features.journal.postgres import Connection, connect, transaction
+from leaseforge.features.journal.tables import HAS_SEARCH_VALUES
 from leaseforge.model.errors import JournalUnavailable
 
 _LOCK = 4_713_200_641
 """Key of the advisory lock that two migrations at the same time share."""
-_ADDITIVE = frozenset({"0002_steps", "0003_dead_jobs"})
+_INDEX_LOCK = 4_713_200_642
+_BUILD_S = 86_400.0
+_IS_INDEX_VALID = "SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass('leaseforge.jobs_search')"
+_BUILD_INDEX = (
+    # An interrupted build leaves an invalid index.
+    "DROP INDEX CONCURRENTLY IF EXISTS leaseforge.jobs_search",
+    "CREATE INDEX CONCURRENTLY jobs_search ON leaseforge.jobs USING gin (leaseforge.search_values(record))"
+    f" WHERE {HAS_SEARCH_VALUES}",
+    "ANALYZE leaseforge.jobs",
+)
+_ADDITIVE = frozenset({"0002_steps", "0003_dead_jobs", "0004_search_fields"})
 """Migrations after which earlier releases still work. They are recorded with a negative version, because a program
 refuses tables whose highest version it does not know."""
 
@@ -29,11 +40,33 @@ async def migrate(dsn: str) -> list[str]:
                     await connection.execute("INSERT INTO leaseforge.migrations VALUES ($1, $2)", recorded, name)
                     applied.append(name)
         await check_schema(connection)
+        await _build_search_index(connection, dsn)
     return applied
 
 
-async def list_pending(connection: Connection) -> list[str]:
-    """Returns the names of the migrations that `migrate` would apply. Raises JournalUnavailable for newer tables."""
+async def _build_search_index(connection: Connection, dsn: str) -> None:
+    """Builds it without blocking the writer, because a large table takes minutes. Another process may be doing it.
+
+    Such a build cannot run in a transaction, and PgBouncer keeps a lock only in one. So it takes two connections.
+    """
+    async with connection.transaction():
+        await connection.execute("SET LOCAL idle_in_transaction_session_timeout = 0")
+        is_locked = await connection.fetchval("SELECT pg_try_advisory_xact_lock($1)", _INDEX_LOCK)
+        if is_locked and not await connection.fetchval(_IS_INDEX_VALID):
+            # The unnamed portal of the last query holds a snapshot, which the build would wait for.
+            await connection.execute("SELECT")
+            async with connect(dsn) as builder:
+                for command in _BUILD_INDEX:
+                    await builder.execute(command, timeout=_BUILD_S)
+
+
+async def list_pending(dsn: str) -> list[str]:
+    """Returns the names of the migrations that `migrate` would apply. Raises JournalUnavailable as it does."""
+    async with connect(dsn) as connection:
+        return await _find_pending(connection)
+
+
+async def _find_pending(connection: Connection) -> list[str]:
     applied, version = await _read_versions(connection)
     if version > (known := len(_migrations())):
         raise JournalUnavailable(
@@ -45,7 +78,7 @@ async def list_pending(connection: Connection) -> list[str]:
 
 async def check_schema(connection: Connection) -> None:
     """Raises JournalUnavailable if the tables are missing, or not those of this version."""
-    if await list_pending(connection):
+    if await _find_pending(connection):
         raise JournalUnavailable(
             "The journal's tables in Postgres are missing or old: run `leaseforge journal migrate`"
         )

@@ -64,8 +64,8 @@ async def journal_status(store: Store, dsn: str) -> JournalStatus:
     error = ""
     pending: list[str] = []
     try:
+        pending = await list_pending(dsn)
         async with connect(dsn) as connection:
-            pending = await list_pending(connection)
             await check_schema(connection)
             cursors = await read_cursors(connection)
             copied_at = await read_copied_at(connection)

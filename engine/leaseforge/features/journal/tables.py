@@ -20,6 +20,8 @@ REMOVED = "removed"
 FIRST_ID = "00000000-0000-0000-0000-000000000000"
 PAGE = 1000
 """Jobs read at once."""
+HAS_SEARCH_VALUES = r"finished_at IS NOT NULL AND position('\xa6736561726368'::bytea IN record) > 0"
+"""The rows of the index on `search_values`. The bytes are the name "search" in msgpack. A query must repeat this."""
 _PAGE_WITH_CONTENT = 10
 
 # One statement for all jobs is faster than one for each. Postgres has no arrays of arrays of different lengths, so the

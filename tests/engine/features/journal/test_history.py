@@ -135,7 +135,7 @@ async def test_search_filters(history: JobHistory, journal_dsn: str, store: Stor
     assert await find(state=JobState.DEAD) == {dead}
     assert await find(tag="b") == {completed}
     assert await find(created_by="ada") == {completed}
-    assert await find(queue="other") == set()
+    assert await find(queues=["other"]) == set()
     assert await find(created_from=now - hour, created_before=now + hour) == {completed, dead}
     assert await find(created_before=now - hour) == set()
     assert await find(type="no\0type") == set()

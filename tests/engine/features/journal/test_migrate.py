@@ -5,6 +5,7 @@ from importlib.resources import files
 
 import asyncpg
 import pytest
+from msgspec.msgpack import encode
 
 from leaseforge.features.journal.migrate import migrate
 from leaseforge.features.journal.reconcile import reconcile
@@ -13,7 +14,7 @@ from leaseforge.store.async_store import Store
 from tests.engine.features.journal.conftest import execute
 from tests.releases.add import MIGRATIONS_TABLE
 
-MIGRATIONS = ["0001_jobs", "0002_steps", "0003_dead_jobs"]
+MIGRATIONS = ["0001_jobs", "0002_steps", "0003_dead_jobs", "0004_search_fields"]
 
 
 async def test_several_processes_migrate_at_once_and_each_migration_runs_once(empty_dsn: str) -> None:
@@ -77,3 +78,30 @@ async def test_an_invalid_address_is_explained_without_the_password(address: str
         await migrate(address)
 
     assert "hunter2" not in str(caught.value)
+
+
+async def test_an_interrupted_build_of_the_search_index_is_repeated(dsn: str, database) -> None:
+    index = "indexrelid = 'leaseforge.jobs_search'::regclass"
+    await database.execute(f"UPDATE pg_index SET indisvalid = false WHERE {index}")
+
+    await migrate(dsn)
+
+    assert await database.fetchval(f"SELECT indisvalid FROM pg_index WHERE {index}")
+
+
+@pytest.mark.parametrize(
+    ("record", "values"),
+    [
+        (encode({"search": b'["a:1","b:\\"\\u00e4"]'}), ["a:1", 'b:"\u00e4']),
+        (encode({f"f{n}": b"x" * 40**n for n in range(4)} | {"search": b'["a:1"]'}), ["a:1"]),
+        (encode({f"f{n}": b"" for n in range(20)} | {"search": b'["a:1"]'}), ["a:1"]),
+        (encode({"error": encode({"search": b'["no"]'}), "search": b'["a:1"]'}), ["a:1"]),
+        (encode({"type": b"mail"}), None),
+        (encode({"search": b"\xff["}), None),
+        (encode({"search": b"7"}), None),
+        (encode({"x" * 40: b"", "search": b"["}), None),
+        (b"", None),
+    ],
+)
+async def test_postgres_reads_the_search_fields_of_any_record(database, record, values) -> None:
+    assert await database.fetchval("SELECT leaseforge.search_values($1)", record) == values

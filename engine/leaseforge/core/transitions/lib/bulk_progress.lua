@@ -2,7 +2,7 @@
 --
 -- It is a hash with term, halted, step, source, stage, score, member, collected, found, searched, at, done, changed,
 -- changed:<reason>, gone, failed:<kind>, well, again, fault, type, trial, trial:<group>, errors, error:<group>, first,
--- finals, roots, nested, last, next_created, running, reads_left, delayed, and the counts of bulk_effects.lua.
+-- finals, roots, nested, last, next_created, running, reads_left, delayed, in_history, and the counts of bulk_effects.lua.
 -- It is a key of the queue, so that one script can change it together with the queue's jobs.
 
 -- The reply of these scripts: a result code and the current progress.
@@ -14,6 +14,11 @@ end
 -- job's id is enqueued again.
 local function entry_of(job)
   return job.id .. ' ' .. text(int_or_zero(job.rev)) .. '.' .. text(int_or_zero(job.created_at))
+end
+
+-- The entry of a job that only the journal has.
+local function history_entry(id)
+  return id .. ' history'
 end
 
 -- Stores the age of the next job, by which the runner merges the `finals` and the `nested` parents of all queues.

@@ -1,5 +1,5 @@
 -- Deleted jobs stay in `deleted` for a day, so that restore.lua can bring them back.
--- uses memory
+-- uses memory, error_messages
 local KEEP_DELETED_MS = 86400000
 
 -- Returns whether this server uses more than 80 % of `maxmemory`. Deleting must then free memory at once.
@@ -12,6 +12,7 @@ local function discard(job, action_id, user, erase)
   if erase == '1' or is_memory_high() then
     leave_state(job, 'deleted')
     delete_jobs({ job.id })
+    erase_messages(job.id, job.fp)
     changed(job.id)
     return false
   end
@@ -28,5 +29,6 @@ end
 -- Erases what is left of a job whose record cannot be read. The caller removes it from the set that named it.
 local function erase_unreadable(id)
   delete_job_keys({ id })
+  erase_messages(id)
   changed(id)
 end

@@ -1,6 +1,9 @@
 -- Counts errors in groups, and lists the dead jobs of each group.
 -- uses records
 
+-- A hash from each error group to the job whose message it shows.
+local MESSAGE_SOURCES = PREFIX .. 'error_jobs'
+
 -- Returns whether one more error group whose key starts with `prefix` fits under `limit`. At the limit it removes the
 -- group that was not seen for longest, if that was a day or more and the group has no dead jobs.
 local full_prefixes = {}
@@ -22,6 +25,7 @@ local function make_place_for_group(K, prefix, limit)
   if found >= limit and oldest then
     redis.call('HDEL', K.groups, oldest)
     redis.call('UNLINK', PREFIX .. 'error:' .. oldest)
+    ignore_damage(redis.pcall('HDEL', MESSAGE_SOURCES, oldest))
   end
   full_prefixes[prefix] = found >= limit and not oldest
   return not full_prefixes[prefix]
@@ -81,7 +85,7 @@ end
 local last_group
 
 -- Counts one occurrence of an error and returns the key of its group. `cause` has `type` and `kind`, and may have
--- `message`, `frame`, `release` and `polling`. Damaged keys never make it raise.
+-- `message` with the `id` of its job, `frame`, `release` and `polling`. Damaged keys never make it raise.
 local function record_error(K, fingerprint, cause)
   if not last_group or last_group.fingerprint ~= fingerprint or last_group.release ~= cause.release then
     last_group = open_group(K, fingerprint, cause.release)
@@ -95,17 +99,20 @@ local function record_error(K, fingerprint, cause)
     group.cause = cause
     redis.call('HSET', group.key, 'type', cause.type or 'unknown', 'kind', cause.kind or '',
       'message', cause.message or '', 'frame', cause.frame or '', 'polling', cause.polling and '1' or '0')
+    if cause.id then
+      ignore_damage(redis.pcall('HSET', MESSAGE_SOURCES, group.name, cause.id))
+    end
   end
   return group.name
 end
 
 -- Returns the error group of a dead job that is restored. If the group is gone, the job's error creates it again.
-local function restore_group(K, job)
+local function restore_group(K, id, job)
   local group = job.fp or 'unknown'
   if ignore_damage(redis.pcall('HEXISTS', K.groups, group)) ~= 0 then
     return group
   end
-  return record_error(K, group, { type = job.type, kind = job.error_kind or job.reason, message = job.error })
+  return record_error(K, group, { type = job.type, kind = job.error_kind or job.reason, message = job.error, id = id })
 end
 
 local function join_group(id, group, died_at)

@@ -1,5 +1,5 @@
 -- Removes ended jobs whose retention is over.
--- uses state, details
+-- uses state, details, error_messages
 
 -- Other clients wait while a script reads jobs to learn their sizes. So a search ends with the job that reaches this.
 local SEARCH_BYTES = 262144
@@ -45,6 +45,9 @@ local function remove_ended(K, state, ids)
       ended[#ended + 1] = id
       unlist_job(id, job)
       leave_group(id, job and job.fp)
+      if state == 'dead' then
+        erase_messages(id, job and job.fp)
+      end
     end
   end
   if #ids > 0 then

@@ -88,7 +88,7 @@ local function record_failure(K, job, fields, detail)
   fields.failures, fields.error_kind, fields.error = text(failures), detail.kind or '', detail.head or ''
   local group = record_error(K, detail.group or 'unknown',
     { type = job.type, kind = detail.kind, message = detail.title, frame = detail.frame, release = detail.release,
-      polling = detail.polling })
+      polling = detail.polling, id = job.id })
   count('failed')
   count_type(K, 'failed', job.type)
   if detail.polling then

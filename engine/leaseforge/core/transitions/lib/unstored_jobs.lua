@@ -43,7 +43,7 @@ local function store_as_dead(K, request, extra, reason, holder)
     return
   end
   local message = CONFLICTS[reason] .. ' (' .. holder .. ')'
-  local group = record_error(K, reason .. ':' .. job_type, { type = job_type, kind = reason, message = message })
+  local group = record_error(K, reason .. ':' .. job_type, { type = job_type, kind = reason, message = message, id = id })
   change_state(load_job(id), 'dead', { reason = reason, fp = group, error_kind = reason, error = message,
     scheduled_at = false })
   count('dead')

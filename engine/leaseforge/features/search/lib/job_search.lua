@@ -119,8 +119,19 @@ local function meets_condition(job, condition)
   return false
 end
 
--- Returns id, state, type and the tested fields of a job that matches, otherwise nil. `matcher` is the unpacked result
--- of `pack_matcher` in matcher.py.
+-- `matcher` is the unpacked result of `pack_matcher` in matcher.py.
+local function meets_conditions(matcher, job)
+  -- Only dead jobs are in an error group.
+  job.fp = job.state == 'dead' and job.fp
+  for _, condition in ipairs(matcher.conditions) do
+    if meets_condition(job, condition) == condition.is_negated then
+      return false
+    end
+  end
+  return true
+end
+
+-- Returns id, state, type and the tested fields of a job that matches, otherwise nil.
 local function match_job(matcher, id)
   local record = read_record(id, unpack(matcher.fields))
   if not record then
@@ -130,12 +141,5 @@ local function match_job(matcher, id)
   for i, field in ipairs(matcher.fields) do
     job[field] = record[i + 1]
   end
-  -- Only dead jobs are in an error group.
-  job.fp = job.state == 'dead' and job.fp
-  for _, condition in ipairs(matcher.conditions) do
-    if meets_condition(job, condition) == condition.is_negated then
-      return nil
-    end
-  end
-  return job
+  return meets_conditions(matcher, job) and job or nil
 end

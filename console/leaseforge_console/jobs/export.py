@@ -57,7 +57,7 @@ _CHOICES = {
 
 @dataclass(frozen=True, slots=True)
 class Download:
-    """A chosen file, and what it would lack. At most `matches` jobs match, and exactly so many if `is_exact`.
+    """A chosen file, and what it would lack. `matches` is an upper bound unless `is_exact`.
 
     `masked` of the `exported` jobs cannot be imported from it.
     """

@@ -3,16 +3,19 @@
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.features.search.counts import JobCounts
 from leaseforge.features.search.find import JobPage
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import parse_query
 from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
+from leaseforge_auth.access.permissions import Role
 from leaseforge_console.jobs.views import JobList
 from tests.console.browsing import live_regions, words
 from tests.console.jobs.test_arguments import follow
 from tests.console.jobs.test_list import listed
+from tests.control.actions.limited import limit_root
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import start, suspend
@@ -97,3 +100,13 @@ async def test_rows_that_would_look_the_same_show_their_id(operator, store):
         True,
         False,
     ]
+
+
+async def test_limited_search_counts_only_the_held_jobs_of_own_queues(operator, store, redis_url):
+    for queue in ("mail", "billing"):
+        await store.run(enqueue_jobs([new_job("echo", queue=queue, key="acme", tags=["order:7"]) for _ in range(3)]))
+        await store.run(pause_queue(queue, key="acme"))
+    limit_root(redis_url, ["mail"], Role.OPERATOR, "operator")
+
+    assert "Waiting 3 " in await operator.text("/console/jobs?q=order:7")
+    assert "Waiting 6 " in await operator.text("/console/jobs?q=type:echo")

@@ -181,6 +181,15 @@ class Model(BaseModel):
     name: str
 
 
+class Row:
+    """Like a model of Django."""
+
+    pk = None
+
+    def __init__(self, pk):
+        self.pk = pk
+
+
 def run_twice(step, first, later):
     """Runs a counted loop over the first names, and then starts again with the later ones."""
 
@@ -203,10 +212,11 @@ def run_twice(step, first, later):
         lambda steps, step, name: steps.run(step, partial(charge, name)),
         lambda steps, step, name: steps.run(step, Customer(name).charge),
         lambda steps, step, name: steps.run(step, charge, {"to": [Model(name=name)]}),
+        lambda steps, step, name: steps.run(step, charge, Row(name)),
         lambda steps, step, name: steps.run(step, charge, Record(name), session=object()),
         lambda steps, step, name: steps.run(step, charge, Path(name), catalog=[list(range(1000))] * 1000),
     ],
-    ids=["argument", "idempotency key", "closure", "partial", "method", "model", "session", "large argument"],
+    ids=["argument", "idempotency key", "closure", "partial", "method", "model", "row", "session", "large argument"],
 )
 @pytest.mark.parametrize(
     ("later", "reason"),

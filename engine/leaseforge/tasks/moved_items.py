@@ -29,7 +29,7 @@ _SCALARS = (int, float, NoneType, Enum, Decimal, UUID, date, time, timedelta, Pu
 class MovedItems:
     """Compares the arguments of an attempt's steps with the stored ones, each as a digest.
 
-    Other arguments alone are no mistake, because tokens and deploys change them.
+    Arguments that only change pass, because tokens and deploys change them.
     """
 
     def __init__(self) -> None:

@@ -35,7 +35,6 @@ _OF_QUEUES = (
     "lost:",
     "crashed",
     "poison:",
-    "purge:",
     "index:",
     "schedule:",
     "runs:",
@@ -43,7 +42,7 @@ _OF_QUEUES = (
     "held:",
     "slots:",
 )
-_MORTAL = ("stats:", "idem:", "unique:", "claim:", "lost:", "crashed", "poison:", "purge:")
+_MORTAL = ("stats:", "idem:", "unique:", "claim:", "lost:", "crashed", "poison:")
 """Keys that must go by themselves, whatever happens to who made them."""
 _OF_SYSTEM = (
     "schema",

@@ -259,6 +259,8 @@ class _Reader:
         match kind:
             case "unique":
                 self._picture.unique[rest] = (value.decode(), at)
+            case "idem" if rest.startswith("purge:"):
+                pass  # the answer of a repeated purge says the same
             case "idem":
                 digest, _, job_id = value.decode().partition(" ")
                 assert len(digest) == 64, value
@@ -269,8 +271,6 @@ class _Reader:
                 self._picture.claims[rest] = (number, leases, at)
             case "lost" | "crashed" | "poison":
                 pass  # the histories of the jobs say the same
-            case "purge":
-                pass  # the answer of a repeated purge says the same
             case _:
                 raise AssertionError(f"a key of no known kind: {kind}:{rest}")
 

@@ -17,7 +17,7 @@ local function api_token_revoke(K, A)
   redis.call('ZREM', K.tokens, A[1])
   redis.call('ZREM', string.sub(KEYS[1], 1, -6) .. 'tokens:' .. token[1], A[1])
   if token[2] == 'service' and redis.call('HGET', K.services, token[3]) == A[1] then
-    local other = find_service_token(K, token[3])
+    local other = find_service_token(K.tokens, token[3])
     if other then
       redis.call('HSET', K.services, token[3], other)
     else

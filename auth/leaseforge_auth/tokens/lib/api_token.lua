@@ -49,8 +49,8 @@ local function is_owned(id, owner)
 end
 
 -- Returns the id of the newest service token with this name. `services` is not enough: a replacement can expire first.
-local function find_service_token(K, name)
-  for _, id in ipairs(redis.call('ZREVRANGE', K.tokens, 0, -1)) do
+local function find_service_token(tokens, name)
+  for _, id in ipairs(redis.call('ZREVRANGE', tokens, 0, -1)) do
     local token = redis.call('HMGET', string.sub(KEYS[1], 1, -6) .. 'token:' .. id, 'kind', 'name')
     if token[1] == 'service' and token[2] == name then
       return id

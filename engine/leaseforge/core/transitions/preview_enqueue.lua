@@ -2,10 +2,10 @@
 --
 -- Without allow-oom, so that Redis refuses it whenever it would refuse to store a job.
 --
--- keys guard, meta, counts, ready, running, scheduled, wake
+-- keys guard
 -- ARGV[1...] id text | type text | payload bytes | priority int32 | delay_ms int | extra msgpack map or empty
 -- returns the same as enqueue for that job alone
--- uses enqueue
+-- uses queue, admission
 local function preview_enqueue(K, A)
   local seen_in_call, answer, id = {}, nil, nil
   for i = 1, #A, 6 do

@@ -337,7 +337,7 @@ def test_composed_scripts_pass_the_arguments_that_their_parts_take() -> None:
     assert exchange.repeated == settle.repeated
     assert promote.args == sweep.args[:1]
     assert recover.args == sweep.args[:6]
-    assert trim.args == (*sweep.args[6:12], "refused_bytes")
+    assert trim.args == (*sweep.args[6:10], "refused_bytes")
 
 
 @pytest.mark.parametrize(

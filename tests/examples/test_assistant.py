@@ -61,7 +61,7 @@ class Assistant:
         return [call for call in self.http.get(f"{self.api_url}/calls").json() if text in "".join(call["texts"])]
 
     def complete(self, prompt):
-        return self.client.enqueue("complete", {"prompt": prompt}, queue="model")
+        return self.client.enqueue("complete", {"prompt": prompt}, queue="model", cost=100)
 
     def ask(self, prompt):
         """Starts an answer and returns its URL."""

@@ -84,7 +84,8 @@ async def test_follow_ups_for_another_queue_are_forwarded_although_redis_is_full
             client.config_set("maxmemory", 1)
             assert (await ended(store, parent)).state is JobState.COMPLETED
 
-            assert await all_ended(store, 2, queue="other") == {"completed": 2}
+            # The follow-up with the taken key is dead.
+            assert await all_ended(store, 3, queue="other") == {"completed": 2, "dead": 1}
             client.config_set("maxmemory", 0)
 
         assert (await the_job(store, parent)).attempts == 1

@@ -80,6 +80,8 @@ def upgraded(request, fork_server, tmp_path_factory) -> Iterator[Upgraded]:
 
 def differences(old: Any, new: Any, shift: timedelta, path: str) -> Iterator[str]:
     """Yields what the release answered and today's code does not. New fields and new list items are welcome."""
+    if path.endswith(".diagnosis") and is_overdue(old, new):
+        return  # jobs become due while the dump ages, and no worker runs
     if isinstance(old, dict) and isinstance(new, dict):
         for name, value in old.items():
             yield from differences(value, new.get(name, "(missing)"), shift, f"{path}.{name}")
@@ -88,19 +90,17 @@ def differences(old: Any, new: Any, shift: timedelta, path: str) -> Iterator[str
             yield from min((list(differences(item, other, shift, f"{path}[]")) for other in new), key=len)
     elif path.endswith(".debt.seconds") and isinstance(new, float) and AGE_S - 1 <= old - new < 2 * AGE_S:
         return  # a debt shrinks while the dump ages
-    elif path.endswith(".diagnosis") and old is None and is_overdue(new):
-        return  # jobs become due while the dump ages, and no worker runs
     elif old != new and not is_moved_time(old, new, shift):
         yield f"{path}: {old!r} became {new!r}"
 
 
-def is_overdue(diagnosis: Any) -> bool:
-    text = r"No worker runs this queue, and (1 job is|\d+ jobs are) overdue"
-    return (
-        isinstance(diagnosis, dict)
-        and diagnosis["cause"] == "no_worker"
-        and bool(re.fullmatch(text, diagnosis["text"]))
-    )
+def is_overdue(old: Any, new: Any) -> bool:
+    """True if overdue jobs explain the new diagnosis. They come before a paused key."""
+    if not isinstance(new, dict) or new["cause"] != "no_worker":
+        return False
+    if old is None:
+        return bool(re.fullmatch(r"No worker runs this queue, and (1 job is|\d+ jobs are) overdue", new["text"]))
+    return old["cause"] == "key_paused"
 
 
 def is_moved_time(old: Any, new: Any, shift: timedelta) -> bool:

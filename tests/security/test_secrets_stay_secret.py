@@ -35,8 +35,9 @@ def test_no_secret_comes_out_of_logs_metrics_trail_errors_or_process_lists(
     admin = server.login()
     said, secrets = _use_everything(server, admin)
     with server.client() as client:
-        done = client.get(f"/api/jobs/{said['job']}", headers=admin).json()
         eventually_sync(lambda: _is_over(server, admin, said["job"]), within_s=60)
+        done = client.get(f"/api/jobs/{said['job']}", headers=admin).json()
+        assert done["result"]["password"] == "[masked]"
         seen = {
             "job": json.dumps(done),
             "metrics": client.get("/metrics").text,
@@ -73,7 +74,11 @@ def _use_everything(server: ServerProcess, admin: dict[str, str]) -> tuple[dict[
         client.post("/api/auth/login", json={"username": TYPED_AS_NAME, "password": "x"})
         client.get(f"/api/auth/oidc/callback?code={CODE}&state={CODE}")
         payload = {"password": PAYLOAD_SECRET, "nested": [{"api_key": PAYLOAD_SECRET}]}
-        job = client.post("/api/jobs", json={"type": "echo", "payload": payload}, headers=admin).json()["id"]
+        # Another caller enqueues, because the creator of a job gets its real result.
+        service = {"name": "shop", "role": "producer", "kind": "service"}
+        shop_token = client.post("/api/tokens", json=service, headers=admin).json()["token"]
+        shop = {"Authorization": f"Bearer {shop_token}"}
+        job = client.post("/api/jobs", json={"type": "echo", "payload": payload}, headers=shop).json()["id"]
         client.post("/api/jobs", json={"type": "echo", "payload": payload, "queue": "a b"}, headers=admin)
         new_user = {"username": "ada", "roles": ["viewer"], "password": WRONG_PASSWORD}
         client.post("/api/users", json=new_user, headers=admin)

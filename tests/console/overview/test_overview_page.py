@@ -110,7 +110,7 @@ def test_unknown_type_links_to_its_jobs() -> None:
 
     [incident] = rules.find_incidents(snapshot, Signals(waiting_types={"mail": {"resize": 3}}))
 
-    assert incident.action.path == "/jobs?q=queue%3Amail+type%3Aresize+state%3Aready"
+    assert incident.action.path == "/jobs?q=queue%3Amail+type%3Aresize+state%3Aready+state%3Aheld"
 
 
 def test_one_list_has_each_problem_once_and_the_users_queues_first():

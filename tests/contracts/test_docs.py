@@ -110,7 +110,7 @@ def unknown_routes(page: Path) -> Iterator[str]:
 
 
 def unknown_permissions(page: Path) -> Iterator[str]:
-    yield from set(re.findall(r"`(\w+:(?:read|write|enqueue|reveal)\w*)`", read(page))) - set(Permission)
+    yield from set(re.findall(r"`(\w+:(?!ready)(?:read|write|enqueue|reveal)\w*)`", read(page))) - set(Permission)
 
 
 def anchors(page: Path) -> set[str]:

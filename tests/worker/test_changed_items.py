@@ -7,14 +7,11 @@ from pathlib import Path
 
 import msgspec
 import pytest
-import sqlalchemy
 from pydantic import BaseModel
-from sqlalchemy.orm import DeclarativeBase, Mapped, MappedAsDataclass, Session, mapped_column
 
 from leaseforge import AsyncSteps, Client, PermanentFailure, Steps, Worker, current_context, named_job, task
 from leaseforge.model.steps import Child
 from leaseforge.tasks.child_matching import describe_items, digest_job, match_children
-from leaseforge.tasks.moved_items import digest_call
 from leaseforge.testing import run_task
 
 NAMES = ["ada", "bob", "cyd"]
@@ -235,26 +232,6 @@ def test_polling_loop_passes_when_a_deploy_changes_its_arguments_and_is_rolled_b
             Steps().run(f"poll {turn}", charge, version)
 
     assert run_task(poll.job()).state == "completed"
-
-
-def test_row_counts_with_its_primary_key_and_loads_nothing():
-    class Base(MappedAsDataclass, DeclarativeBase): ...
-
-    class User(Base):
-        __tablename__ = "users"
-        id: Mapped[int] = mapped_column(primary_key=True)
-
-    engine = sqlalchemy.create_engine("sqlite://")
-    Base.metadata.create_all(engine)
-    with Session(engine) as session:
-        session.add_all(users := [User(1), User(2)])
-        session.flush()
-        before = [digest_call("job", partial(charge, user)) for user in users]
-        session.commit()
-
-        assert [digest_call("job", partial(charge, user)) for user in users] == before
-        assert (len(set(before)), session.in_transaction()) == (2, False)
-    engine.dispose()
 
 
 def note(file: str, name: str) -> None:

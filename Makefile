@@ -71,8 +71,8 @@ test-all: test test-long ## run all three groups
 
 test-pythons: $(addprefix test-python,3.12 3.13 3.14) ## run the tests of the worker on newer Pythons (installs them)
 
-# Stopping a task depends on the bytecode of each Python.
-PYTHON_TESTS := tests/worker/running tests/worker/test_unruly_tasks.py
+# Stopping a task and finding a swallowed Retry depend on the bytecode of each Python.
+PYTHON_TESTS := tests/worker/running tests/worker/test_unruly_tasks.py tests/worker/test_swallowed_retry.py
 test-python3.14: PYTHON_TESTS := tests/worker tests/engine/tasks
 test-python%: BIN = .venv/python$*/bin
 test-python%: .venv/python%/.installed

@@ -2,9 +2,11 @@
 
 import asyncio
 import contextlib
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
+from types import FunctionType
 
 import pytest
 
@@ -82,6 +84,40 @@ def catches_retry_and_waits():
     Steps().sleep("nap", 1)
 
 
+def passes_retry_on_too_late():
+    try:
+        with contextlib.suppress(Exception):
+            waits_briefly()
+    except Retry:
+        raise
+    except OSError:
+        return "offline"
+
+
+def guards_only_the_first_call():
+    try:
+        time.time()
+    except (leaseforge.Retry, leaseforge.PermanentFailure):
+        raise
+    except Exception:
+        return "no clock"
+    with contextlib.suppress(Exception):
+        waits_briefly()
+
+
+def raises_the_class_with_a_cause():
+    with contextlib.suppress(Exception):
+        raise Retry from OSError
+
+
+def reports_the_class():
+    try:
+        waits_briefly()
+    except Exception:
+        cls, _, _ = sys.exc_info()
+        return cls.__name__
+
+
 def forgets_raise():
     RateLimited()
 
@@ -103,6 +139,10 @@ def forgets_raise_under_except():
         (ignores_a_futures_error, "`except Retry: raise`"),
         (catches_retry_and_continues, "`except Retry: raise`"),
         (catches_retry_and_waits, "`except Retry: raise`"),
+        (passes_retry_on_too_late, "`except Retry: raise`"),
+        (guards_only_the_first_call, "`except Retry: raise`"),
+        (raises_the_class_with_a_cause, "`except Retry: raise`"),
+        (reports_the_class, "`except Retry: raise`"),
         (forgets_raise, "`raise Retry(...)`"),
         (forgets_raise_under_except, "`raise Retry(...)`"),
     ],
@@ -166,6 +206,47 @@ def handles_a_helpers_retry():
         waits_briefly()
 
 
+def call_or_skip(function, errors):
+    try:
+        function()
+    except (errors, OSError):
+        return "skipped"
+
+
+def gives_the_class_to_a_helper():
+    return call_or_skip(waits_briefly, Retry)
+
+
+def handles_a_local_import():
+    from leaseforge import Retry
+
+    other = OSError
+    try:
+        waits_briefly()
+    except (other, Retry):
+        return "from the cache"
+
+
+def gives_up_only_at_the_end(is_last=True):
+    try:
+        waits_briefly()
+    except Retry:
+        if not is_last:
+            raise
+
+
+def call_until_done(function):
+    while True:
+        with contextlib.suppress(Exception):
+            return function()
+
+
+def repeats_the_call_with_a_library():
+    retrying = FunctionType(call_until_done.__code__, {"__name__": "tenacity", "contextlib": contextlib})
+    calls = iter([waits_briefly, time.time])
+    return retrying(lambda: next(calls)())
+
+
 async def inspects_gathered_results():
     results = await asyncio.gather(call_busy_api(), call_busy_api(), return_exceptions=True)
     return [isinstance(result, Retry) for result in results]
@@ -203,6 +284,10 @@ def tolerates_a_failed_step():
         handles_a_tuple,
         inspects_the_error,
         handles_a_helpers_retry,
+        gives_the_class_to_a_helper,
+        handles_a_local_import,
+        gives_up_only_at_the_end,
+        repeats_the_call_with_a_library,
         inspects_gathered_results,
         handles_a_group,
         inspects_a_future,

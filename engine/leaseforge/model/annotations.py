@@ -49,10 +49,10 @@ class Annotation:
         """Returns whether the part at this path arrives as plain JSON, although no annotation asks for that."""
         return any(map(self._is_untyped, self._types_at(path)))
 
-    def is_in_union_at(self, path: Path, cls: type) -> bool:
-        """Returns whether the part at this path may have this class or another one. None does not count."""
+    def union_at(self, path: Path) -> list[Any]:
+        """Returns the types that the part at this path may have, if there are several. None does not count."""
         types = [each for each in self._types_at(path) if each not in (None, NoneType) and not is_root_model(each)]
-        return cls in types and len(types) > 1
+        return types if len(types) > 1 else []
 
     def _types_at(self, path: Path) -> list[Any]:
         types = _members(self._root)

@@ -5,13 +5,13 @@ from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum, StrEnum
-from pathlib import PurePosixPath
-from typing import Annotated, Any, Generic, NamedTuple, NewType, NotRequired, TypedDict, TypeVar
+from pathlib import Path, PurePosixPath
+from typing import Annotated, Any, Generic, Literal, NamedTuple, NewType, NotRequired, TypedDict, TypeVar
 from uuid import UUID
 
 import msgspec
 import pytest
-from pydantic import BaseModel, ConfigDict, RootModel
+from pydantic import AwareDatetime, BaseModel, ConfigDict, RootModel, create_model
 
 from leaseforge import BadInput, Continue, Retry, Steps, TaskError, task
 from leaseforge.testing import EagerClient, run_task
@@ -251,7 +251,12 @@ def test_class_that_would_convert_twice_is_refused(send):
             dict[str, Any],
             "value.paid: would change in task 'takes': date arrives as str. Name the type date for `paid`",
         ),
-        (Event(day=DAY), Event, "value.day: would change"),
+        (Event(day=DAY), Event, "value.day: would change in task 'takes': date arrives as str. Name the type date"),
+        (
+            [Box(DAY)],
+            list[Box],
+            "value[0].content: would change in task 'takes': date arrives as str. Name the type date for `content`",
+        ),
         (Box(DAY), Box, "value.content: would change"),
     ],
 )
@@ -279,6 +284,34 @@ def test_argument_that_would_arrive_as_another_member_of_its_union_is_refused():
         taking(Contact).job(Contact(who=Supplier(name="Ada", since=DAY)))
     with pytest.raises(BadInput, match=r"value\[0\]\.credit: .* Decimal arrives as str"):
         taking(list[Contact]).job([Contact(credit=PRICE)])
+
+
+class Note(BaseModel):
+    name: str = ""
+    text: str = ""
+
+
+@pytest.mark.parametrize(
+    ("value", "annotation", "change"),
+    [
+        ({7: "a"}, dict[int | str, str], "int arrives as str"),
+        (Path("a.csv"), str | Path, "Path arrives as str"),
+        (datetime(2030, 1, 2, tzinfo=UTC), str | AwareDatetime, "datetime arrives as str"),
+        (Colour.RED, str | Literal[Colour.RED], "Colour arrives as str"),
+        ({7}, list[int] | set[int], "set arrives as list"),
+        (create_model("Tag", name=str)(name="a"), None, "Tag arrives as Note"),
+    ],
+)
+def test_refusal_of_a_field_names_the_member_that_would_arrive(value, annotation, change):
+    model = create_model("Form", field=annotation or Note | type(value))
+
+    with pytest.raises(BadInput, match=f"{change}, which its union also names"):
+        taking(model).job(model(field=value))
+
+
+def test_integer_key_is_refused_only_if_its_union_would_read_it_as_text():
+    assert as_argument({7: "a"}, dict[int | str, str]) is REFUSED
+    assert as_argument({"7": "a"}, dict[int | str, str]) == as_argument({7: "a"}, dict[str, str]) == {"7": "a"}
 
 
 def test_boolean_key_is_refused_with_its_reason():

@@ -26,6 +26,9 @@ from leaseforge_worker.isolation.protocol import (
     decode_to_listener,
 )
 
+_UPDATE_BYTES = 256
+"""Enough for a few updates. Reserving more would slow down each job."""
+
 
 class Listener:
     """Passes the worker's messages to the current attempt, and sends its progress while there are none.
@@ -36,6 +39,7 @@ class Listener:
     def __init__(self, channel: socket.socket, writer: FrameWriter) -> None:
         self._channel = channel
         self._writer = writer
+        self._frames = FrameReader()
         self._lock = threading.Lock()
         self._number = 0
         self._early_updates: list[RunUpdate] = []
@@ -47,48 +51,58 @@ class Listener:
         threading.Thread(target=self._listen, name="worker", daemon=True).start()
 
     def attach(self, number: int, run: ChildRun) -> None:
-        """Makes this attempt the current one, and applies the updates that have overtaken it."""
+        """Makes this attempt the current one, and applies the updates that have arrived for it.
+
+        It reads them itself, because the thread would have to compete with the handler for the GIL.
+        """
         with self._lock:
             self._number, self.current = number, weakref.ref(run)
             while self._early_updates:
                 _apply(self._early_updates.pop(0), run)
-
-    def handle(self, message: ToListener) -> None:
-        """Acts on one message of the worker."""
-        with self._lock:
-            run = self.current()
-            match message:
-                case ShowStack():
-                    stack = "" if run is None else run.format_stack()
-                    self._writer.send(Stack(truncate(stack, READ_BYTES, keep_end=True)))
-                case StepAnswer():
-                    if run is not None:
-                        run.answer_step(message)
-                case _ if message.run_number > self._number:
-                    self._early_updates.append(message)
-                case _ if message.run_number == self._number and run is not None:
-                    _apply(message, run)
+            self._read(_UPDATE_BYTES)
 
     def _listen(self) -> None:
         try:
-            frames = FrameReader()
             selector = selectors.DefaultSelector()  # `select.select` refuses descriptors above 1,023
             selector.register(self._channel, selectors.EVENT_READ)
             while True:
                 # It also wakes between jobs. Waking it for each job would cost more than a short job.
-                if not selector.select(SEND_EVERY_S):
-                    self._send_progress()
-                elif data := self._channel.recv(READ_BYTES):
-                    for body in frames.feed(data):
-                        self.handle(decode_to_listener(body))
+                if selector.select(SEND_EVERY_S):
+                    with self._lock:
+                        self._read(READ_BYTES)
                 else:
-                    exit_without_worker()
+                    self._send_progress()
         except ConnectionError:
             exit_without_worker()
         except BaseException:  # for example, a handler closed the socket
             traceback.print_exc()
         finally:
             os._exit(os.EX_SOFTWARE)  # not SIGKILL, which would look like a lack of memory
+
+    def _read(self, limit: int) -> None:
+        """Handles the messages that have arrived, and waits for none."""
+        try:
+            data = self._channel.recv(limit, socket.MSG_DONTWAIT)
+        except BlockingIOError:
+            return
+        if not data:
+            exit_without_worker()
+        for body in self._frames.feed(data):
+            self._handle(decode_to_listener(body))
+
+    def _handle(self, message: ToListener) -> None:
+        run = self.current()
+        match message:
+            case ShowStack():
+                stack = "" if run is None else run.format_stack()
+                self._writer.send(Stack(truncate(stack, READ_BYTES, keep_end=True)))
+            case StepAnswer():
+                if run is not None:
+                    run.answer_step(message)
+            case _ if message.run_number > self._number:
+                self._early_updates.append(message)
+            case _ if message.run_number == self._number and run is not None:
+                _apply(message, run)
 
     def _send_progress(self) -> None:
         if (run := self.current()) is not None and not run.ended:

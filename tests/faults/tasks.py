@@ -70,6 +70,12 @@ def work_in_thread(ctx: Context, payload: dict[str, int]) -> int:
     return ctx.fence
 
 
+@task(isolate=True)
+def work_in_child(ctx: Context, payload: dict[str, int]) -> int:
+    """The same in a child process."""
+    return work_in_thread.function(ctx, payload)
+
+
 @task
 async def block_loop(ctx: Context, payload: dict[str, int]) -> int:
     """What a coroutine should never do: it blocks the whole event loop."""

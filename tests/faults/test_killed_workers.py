@@ -3,6 +3,7 @@
 import os
 import random
 import signal
+from contextlib import suppress
 from functools import partial
 
 import pytest
@@ -84,6 +85,30 @@ async def test_every_job_ends_when_workers_are_killed_at_random(
     broken = [job for job in queue.records.values() if job["type"] == "breaks"]
     assert {job["state"] for job in broken} == {"dead"}
     assert {job.get("failures", "0") for job in queue.records.values() if job["type"] != "breaks"} == {"0"}
+
+
+@pytest.mark.soak
+async def test_every_job_ends_when_workers_and_their_child_processes_are_killed_at_random(
+    store: Store, crew: Crew, ledger: Ledger, produced: Produced, redis_url: str, chance: random.Random
+) -> None:
+    jobs = [new_job("work_in_child", {"ms": chance.choice([0, 0, 0, 1, 20])}) for _ in range(4000)]
+    produced.add(*await enqueue(store, *jobs))
+    workers = crew.workers(2, concurrency=2)
+
+    for fault in chance.sample(["child"] * 6 + ["kill", "drain"] * 2, k=10):
+        goal = len(ledger.lines()) + chance.randrange(1, 300)
+        await eventually(lambda goal=goal: len(ledger.lines()) >= goal)
+        if fault == "child":
+            with suppress(ProcessLookupError):
+                os.kill(ledger.lines()[-1].pid, signal.SIGKILL)
+        else:
+            workers.pop(0).signal(signal.SIGKILL if fault == "kill" else signal.SIGTERM)
+            workers.append(crew.worker(concurrency=2, ready=False))
+
+    await all_ended(store, len(jobs))
+    queue = audit(redis_url, ledger, produced, lease_ms=2000)["default"]
+    assert {(job["state"], job.get("failures", "0")) for job in queue.records.values()} == {("completed", "0")}
+    assert queue.counts["recovered"] > 0
 
 
 @pytest.mark.parametrize("when", ["before", pytest.param("after", marks=pytest.mark.soak)])

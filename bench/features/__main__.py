@@ -42,7 +42,7 @@ def main(before: Path | None, only: tuple[str, ...], rounds: int, scale: float, 
 
 def _measure_row(row: Row, setup: Setup, before: Path | None, rounds: int) -> list[str]:
     sides: list[tuple[Case, Setup, list[Figures]]] = [(row.case, setup, []), (row.floor, setup, [])]
-    if before:
+    if before and not row.is_new:
         sides.append((row.case, replace(setup, checkout=before), []))
     for number in range(rounds):
         for case, own_setup, results in reversed(sides) if number % 2 else sides:
@@ -51,6 +51,7 @@ def _measure_row(row: Row, setup: Setup, before: Path | None, rounds: int) -> li
     cpu, floor_cpu, *earlier = ([run["python_us"] + run["redis_us"] for run in results] for *_, results in sides)
     elapsed, floor_elapsed, *_ = ([1 / run["per_second"] for run in results] for *_, results in sides)
     ratios = [_ratio(cpu, floor_cpu), _ratio(elapsed, floor_elapsed), *(_ratio(cpu, each) for each in earlier)]
+    ratios += [""] if before and row.is_new else []
     return [row.name, f"{median(cpu):,.0f}", row.floor_name, f"{median(floor_cpu):,.0f}", *ratios]
 
 

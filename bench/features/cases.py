@@ -12,6 +12,7 @@ from pathlib import Path
 from bench.harness.measuring import Figures, Meter, list_process_tree, read_cpu_s, wait_until
 from bench.harness.processes import Children, checkout_environment, process_group
 from bench.harness.server import QUEUE, Bench, WorkloadFailed, bench_server
+from bench.workloads.http import serving
 from leaseforge import Client
 from tests.support.leaseforge_processes import ROOT, await_worker
 from tests.support.processes import Process
@@ -111,6 +112,46 @@ def starts(worker: Sequence[str], function: str) -> Case:
         with setup.start(worker) as process:
             process.wait_for_output("first job")
             return meter.stop(1) | {"python_us": sum(map(read_cpu_s, list_process_tree(process.pid))) * 1e6}
+
+    return measure
+
+
+def waits_over_http(worker: Sequence[str], count: int) -> Case:
+    """Measures a server and a worker while one caller sends `POST /api/jobs?wait=`. The caller does not count."""
+
+    def measure(setup: Setup) -> Figures:
+        calls = setup.scaled(count)
+        with (
+            setup.start(worker) as process,
+            serving(setup.bench, checkout=setup.checkout) as served,
+            served.server.client(served.headers) as http,
+        ):
+
+            def call(times: int) -> None:
+                for _ in range(times):
+                    reply = http.post("/api/jobs?wait=30", json={"type": "in_thread", "queue": QUEUE})
+                    if reply.json().get("status") != "completed":
+                        raise WorkloadFailed(f"the server returned no result: {reply.text[:300]}")
+
+            call(_WARM_UP_CALLS)
+            meter = Meter(setup.bench, [process.pid, served.server.process.pid])
+            call(calls)
+            return meter.stop(calls)
+
+    return measure
+
+
+def waits_in_python(worker: Sequence[str], function: str, count: int) -> Case:
+    """Measures a worker and a producer that waits for each result."""
+
+    def measure(setup: Setup) -> Figures:
+        calls = setup.scaled(count)
+        with setup.start(worker) as process:
+            setup.produce(function, _WARM_UP_CALLS)
+            before_s = read_cpu_s(process.pid)
+            figures = setup.produce(function, calls, warm_up=_WARM_UP_CALLS)
+            figures["python_us"] += (read_cpu_s(process.pid) - before_s) / (_WARM_UP_CALLS + calls) * 1e6
+            return figures
 
     return measure
 

@@ -2,7 +2,19 @@
 
 from dataclasses import dataclass
 
-from bench.features.cases import APPS, Case, after_worker, child_calls, enqueues, runs, starts, with_env, with_replica
+from bench.features.cases import (
+    APPS,
+    Case,
+    after_worker,
+    child_calls,
+    enqueues,
+    runs,
+    starts,
+    waits_in_python,
+    waits_over_http,
+    with_env,
+    with_replica,
+)
 from bench.harness.server import QUEUE
 
 _NATIVE = ("leaseforge_cli", "worker", f"{APPS}.native")
@@ -13,12 +25,13 @@ _DRAMATIQ = ("dramatiq", f"{APPS}.for_dramatiq", "--processes=1", "--threads=16"
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A feature and its floor."""
+    """A feature and its floor. A new feature is missing in the latest release, so `--before` leaves it out."""
 
     name: str
     case: Case
     floor_name: str
     floor: Case
+    is_new: bool = False
 
 
 def _in_django(case: Case, *, has_database: bool = False) -> Case:
@@ -97,6 +110,13 @@ ROWS = (
         with_replica(enqueues("native:enqueue_replicated", 2000)),
         '`durability="local"`',
         with_replica(enqueues("native:enqueue_local", 2000)),
+    ),
+    Row(
+        "enqueue to result with `POST /api/jobs?wait=`",
+        waits_over_http(_NATIVE, 500),
+        "`task.enqueue().result()`",
+        waits_in_python(_NATIVE, "native:wait_for_result", 500),
+        is_new=True,
     ),
     Row(
         "from a worker's start to its first job",

@@ -10,18 +10,21 @@ import click
 from bench.harness.server import bench_server
 from bench.peers.headline import Headline, leaseforge_application, other_applications, run_headline
 
+_FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path)
 _ROW = Headline("empty tasks, 2 child processes", 10_000, slots=2, pool="processes")
 
 
 @click.command(context_settings={"show_default": True})
 @click.option("--rounds", type=click.IntRange(1, 100), default=3)
 @click.option("--scale", type=click.FloatRange(0.001, 100), default=1.0, help="Multiplies the number of jobs.")
-def main(rounds: int, scale: float) -> None:
+@click.option("--before", type=_FOLDER, help="Another checkout of Leaseforge to compare with.")
+def main(rounds: int, scale: float, before: Path | None) -> None:
     """Print the medians, and the medians of each round's ratios to Celery."""
     applications = [
         other_applications(Path(sys.prefix))["celery"],
         leaseforge_application("leaseforge.celery", module="for_adapter"),
         leaseforge_application("isolate=True"),
+        *([leaseforge_application("leaseforge.celery before", before, "for_adapter")] if before else []),
     ]
     with bench_server(None) as bench:
         click.echo(f"{bench.name}, {os.cpu_count()} cores, load {os.getloadavg()[0]:.1f}, rounds: {rounds}")

@@ -48,6 +48,11 @@ enqueue_local = in_thread.using(durability="local").enqueue
 enqueue_replicated = in_thread.using(durability="replicated").enqueue
 
 
+def wait_for_result() -> None:
+    """Enqueues a job and waits until it has run."""
+    in_thread.enqueue().result(timeout=30)
+
+
 def enqueue_charge_by_name() -> None:
     """The job gets its key and its priority from the options that a worker has published."""
     default_client().enqueue("charge", {"customer": "ada", "order": 7}, queue=QUEUE)

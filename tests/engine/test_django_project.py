@@ -21,6 +21,16 @@ DJANGO_TASKS = [f"shop.tasks.django_{kind}" for kind in ("def", "async", "isolat
 OWN_TASKS = [f"own_{kind}" for kind in ("def", "async", "to_thread", "isolated", "isolated_async")]
 CHECKS = [f"shop.{name}" for name in ("checks", "commit_checks", "step_checks", "continue_checks")]
 REPORTS = {"ENGINE": "django.db.backends.sqlite3", "NAME": "reports.sqlite3"}
+FORKING_PROGRAM = """
+import multiprocessing, leaseforge
+from django.conf import settings
+from django.db import transaction
+settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
+ship = leaseforge.task(name="ship")(lambda: None)
+with transaction.atomic():
+    (child := multiprocessing.get_context("fork").Process(target=lambda: print(ship.enqueue().id))).start()
+    child.join()
+"""
 ROOT_HANDLER = {
     "version": 1,
     "disable_existing_loggers": False,
@@ -119,7 +129,7 @@ def test_projects_tests_see_their_rows_and_enqueue_on_commit(manage):
     tests = manage("test", *CHECKS)
 
     assert tests.wait(within_s=60) == 0, tests.output()
-    assert "Ran 85 tests" in tests.output()
+    assert "Ran 89 tests" in tests.output()
 
 
 def test_jobs_wait_for_the_commit_without_the_app(manage):
@@ -129,6 +139,13 @@ def test_jobs_wait_for_the_commit_without_the_app(manage):
 
     assert tests.wait(within_s=60) == 0, tests.output()
     assert "Ran 6 tests" in tests.output()
+
+
+def test_first_job_of_a_program_is_stored_by_a_fork_inside_a_transaction(processes, redis_url, client):
+    program = processes([sys.executable, "-c", FORKING_PROGRAM], env={"LEASEFORGE_REDIS_URL": redis_url})
+
+    assert program.wait(within_s=60) == 0, program.output()
+    assert client.job(program.output().split()[-1]).type == "ship"
 
 
 def test_the_same_tests_pass_on_postgres(manage, database):

@@ -215,6 +215,10 @@ def _enqueue_on_commit(job: NewJob[Result], transaction: "Transaction", eager: C
     return handle
 
 
+def _enqueue_in_transaction(job: NewJob[Result]) -> JobHandle[Result] | None:
+    return enqueue(job) if _load_django().find_transaction() else None
+
+
 def result(job: JobRef[Result], timeout: Seconds | None) -> Result:
     """Waits for a job's result."""
     pending_jobs.store_early(job)
@@ -223,9 +227,10 @@ def result(job: JobRef[Result], timeout: Seconds | None) -> Result:
 
 async def aenqueue(job: NewJob[Result]) -> JobHandle[Result]:
     """`enqueue` for asyncio."""
-    if "django.db" in sys.modules and await _load_django().has_transaction():
-        handle: JobHandle[Result] = await _load_django().call_in_orm_thread(partial(enqueue, job))
-        return handle
+    if "django.db" in sys.modules:
+        handle: JobHandle[Result] | None = await _load_django().try_in_orm_thread(partial(_enqueue_in_transaction, job))
+        if handle is not None:
+            return handle
     if eager_mode.mode is not False and (eager := eager_mode.find_client()):
         return JobHandle(**vars(await eager.aenqueue(job)))
     client = await _current_clients().of_running_loop()
@@ -247,7 +252,8 @@ async def aenqueue_many(jobs: list[NewJob[Result]]) -> list[JobRef[Result]]:
 async def aresult(job: JobRef[Result], timeout: Seconds | None) -> Result:  # noqa: ASYNC109
     """`result` for asyncio."""
     if pending_jobs.is_pending(job):
-        await _load_django().call_in_orm_thread(partial(pending_jobs.store_early, job))
+        await _load_django().try_in_orm_thread(partial(pending_jobs.store_early, job))
+        pending_jobs.store_early(job)  # if that thread is out of reach
     if eager_mode.find_client():
         return default_client().result(job, timeout=timeout)
     client = await _current_clients().of_running_loop()

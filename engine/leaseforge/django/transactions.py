@@ -5,18 +5,20 @@ last hook, or at the end of a block in a TestCase. For these, we wrap three meth
 """
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from functools import partial
 from itertools import groupby
-from typing import Any
+from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
 from asgiref.sync import AsyncToSync, SyncToAsync, sync_to_async
+from django.db import transaction
 
 from leaseforge.client.pending_jobs import PendingIndex, PendingJob, is_pending, store_pending
 from leaseforge.django.aliases import default_options
 from leaseforge.model.errors import LeaseforgeError, StoreUnavailable
-from leaseforge.tasks.django_connections import find_default_connection, has_database
+from leaseforge.tasks.django_connections import find_open_transaction, has_database
+
+T = TypeVar("T")
 
 _FAILED = 3
 """The status of a Postgres transaction after an error, in both versions of psycopg."""
@@ -27,7 +29,6 @@ class Transaction:
     """The open transaction of a connection. With `needs_capture`, only `captureOnCommitCallbacks` stores its jobs."""
 
     def __init__(self, connection: Any, *, needs_capture: bool) -> None:
-        self._connection = connection
         self._needs_capture = needs_capture
         if connection not in _indexes:
             _indexes[connection] = PendingIndex()
@@ -39,7 +40,7 @@ class Transaction:
     def add(self, pending: PendingJob) -> None:
         """Stores the job at the commit, or drops it at a rollback."""
         self.index.add(pending)
-        self._connection.on_commit(_Hook(pending, needs_capture=self._needs_capture))
+        transaction.on_commit(_Hook(pending, needs_capture=self._needs_capture))
 
 
 class _Hook:
@@ -65,10 +66,8 @@ class _Hook:
 
 def find_transaction(options: Mapping[str, Any] | None = None, *, waits_by_default: bool = True) -> Transaction | None:
     """Returns the transaction that a job must wait for. `options` are a backend's, by default those of the project."""
-    connection = find_default_connection()
-    if connection is None or not connection.in_atomic_block:
-        return None
-    if not connection.commit_on_exit:  # without AUTOCOMMIT, Django runs no hooks
+    connection = find_open_transaction()
+    if connection is None or not connection.commit_on_exit:  # without AUTOCOMMIT, Django runs no hooks
         return None
     option = (default_options() if options is None else options).get("on_commit")
     if option is None:
@@ -77,17 +76,21 @@ def find_transaction(options: Mapping[str, Any] | None = None, *, waits_by_defau
     return Transaction(connection, needs_capture=_is_in_test_case(connection)) if option else None
 
 
-async def has_transaction() -> bool:
-    """`find_transaction` for asyncio. Only the thread of the ORM has a transaction."""
-    if _can_wait_for_orm_thread():
-        with suppress(RuntimeError):  # that thread no longer waits for this coroutine
-            return await sync_to_async(find_transaction)() is not None
-    return False
+async def try_in_orm_thread(function: Callable[[], T]) -> T | None:
+    """Calls a function in the only thread that can have a transaction. Returns None if that thread is out of reach."""
+    has_started = False
 
+    def call() -> T:
+        nonlocal has_started
+        has_started = True
+        return function()
 
-async def call_in_orm_thread(function: Callable[[], Any]) -> Any:
-    """Calls a function where it sees the transaction."""
-    return await sync_to_async(function)() if _can_wait_for_orm_thread() else function()
+    try:
+        return await sync_to_async(call)() if _can_wait_for_orm_thread() else None
+    except RuntimeError:
+        if has_started:
+            raise
+        return None  # that thread no longer waits for this coroutine, as in a background task of a view
 
 
 def _can_wait_for_orm_thread() -> bool:
@@ -112,7 +115,7 @@ def _has_own_savepoint(connection: Any) -> bool:
 
 def _commit(connection: Any) -> None:
     """After an error that the program has caught, Postgres rolls back in silence. Django would still run the hooks."""
-    if _has_failed(connection):
+    if connection.run_on_commit and _has_failed(connection):
         _remove_hooks(connection, lambda _: True)
     type(connection).commit(connection)
 
@@ -148,7 +151,8 @@ def _release_savepoint(connection: Any, savepoint: str) -> None:
 
 
 def _has_failed(connection: Any) -> bool:
-    info = getattr(connection.connection, "info", None)
+    with connection.cursor() as cursor:
+        info = getattr(getattr(cursor, "connection", None), "info", None)
     return getattr(info, "transaction_status", None) == _FAILED
 
 

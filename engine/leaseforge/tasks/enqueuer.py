@@ -1,5 +1,6 @@
 """The way from tasks to the default client, and the job that `task.enqueue` returns."""
 
+import os
 import sys
 from functools import cache
 from importlib import import_module
@@ -14,6 +15,15 @@ from leaseforge.model.times import Seconds
 def load_default() -> ModuleType:
     """Imports `client.default` at first use: clients build on tasks, and defining a task needs no client."""
     return import_module("leaseforge.client.default")
+
+
+def _note_inherited_transactions() -> None:
+    """It stands here because a program can fork before its first `enqueue` loads the other modules."""
+    if "django.db" in sys.modules:
+        import_module("leaseforge.tasks.django_connections").note_inherited_transactions()
+
+
+os.register_at_fork(after_in_child=_note_inherited_transactions)
 
 
 class JobHandle(JobRef[Out]):

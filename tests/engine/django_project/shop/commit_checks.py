@@ -1,8 +1,9 @@
 """`enqueue` inside transactions, without the option `on_commit`."""
 
 import asyncio
+import multiprocessing
 import threading
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
 from unittest import mock
@@ -251,6 +252,10 @@ class InsideATestCase(Cases, TestCase):
 
         assert count_stored([job]) == 1
 
+    def test_test_may_replace_on_commit_to_run_hooks_at_once(self):
+        with options(url=URL, on_commit=True), mock.patch("django.db.transaction.on_commit", lambda hook: hook()):
+            assert count_stored(enqueue_in_every_way()) == 4
+
     def test_option_true_waits_for_the_capture(self):
         with options(url=URL, on_commit=True), self.captureOnCommitCallbacks(execute=True):
             with transaction.atomic():
@@ -350,6 +355,37 @@ class WithCommits(Cases, TransactionTestCase):
 
         assert self.run_notes() == [1, 2]
 
+    def test_forked_process_does_not_wait_for_the_transaction_of_its_parent(self):
+        with transaction.atomic():
+            self.note.enqueue(2)
+            (child := multiprocessing.get_context("fork").Process(target=self.note.enqueue, args=[1])).start()
+            child.join()
+
+        assert self.run_notes() == [1, 2]
+
+    def test_background_task_keeps_its_job_whenever_the_orms_thread_stops_waiting(self):
+        async def start(turns):
+            background = asyncio.create_task(self.note.aenqueue(turns))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            return background
+
+        def view(turns):
+            with closing(connection), transaction.atomic():
+                return async_to_sync(start)(turns)
+
+        async def handle_request(turns):
+            async with ThreadSensitiveContext():
+                return await (await sync_to_async(view)(turns))
+
+        assert count_stored([asyncio.run(handle_request(turns)) for turns in range(4)]) == 4
+
+    def test_runtime_error_of_aenqueue_does_not_store_the_job_at_once(self):
+        failure = mock.patch.object(self.redis.store, "run", side_effect=RuntimeError("broken"))
+
+        with self.assertRaisesMessage(RuntimeError, "broken"), failure, transaction.atomic():
+            async_to_sync(self.note.aenqueue)(1)
+
     def test_jobs_are_stored_at_once_without_autocommit(self):
         transaction.set_autocommit(False)
         self.addCleanup(transaction.set_autocommit, True)
@@ -369,7 +405,7 @@ class WithCommits(Cases, TransactionTestCase):
 
     def test_view_under_asgi_waits_although_the_servers_thread_has_run_blocking_code_before(self):
         def view():
-            with rolled_back():
+            with closing(connection), rolled_back():
                 return async_to_sync(self.note.aenqueue)(1)
 
         async def handle_request():

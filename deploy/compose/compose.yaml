@@ -16,7 +16,6 @@ x-defaults: &defaults
     options: {max-size: 10m, max-file: "5"}
 
 # Shared by the server, the worker and the gateway.
-# Keep stop_grace_period well above the worker's drain time (LEASEFORGE_DRAIN_SECONDS: 30 s, or an hour for Celery).
 x-process: &process
   <<: *defaults
   init: true
@@ -95,13 +94,15 @@ services:
     # Set LEASEFORGE_TASKS to the task modules in your image (deploy/docker/tasks.Dockerfile). Default: the demo tasks.
     command: worker ${LEASEFORGE_TASKS:---demo}
     scale: ${LEASEFORGE_WORKERS:-1}
+    # Longer than any drain time. A worker exits after its own (LEASEFORGE_DRAIN_SECONDS: 30 s, or an hour for Celery).
+    stop_grace_period: 61m
     mem_limit: ${LEASEFORGE_WORKER_MEMORY:-1g}
     env_file: [{path: worker.env, required: false}]
     environment:
       <<: *process-environment
       LEASEFORGE_REDIS_URL_FILE: /run/secrets/redis_url_worker
       LEASEFORGE_WORKER_QUEUES: ${LEASEFORGE_WORKER_QUEUES:-*}
-      LEASEFORGE_WORKER_CONCURRENCY: ${LEASEFORGE_WORKER_CONCURRENCY:-16}
+      LEASEFORGE_WORKER_CONCURRENCY: ${LEASEFORGE_WORKER_CONCURRENCY:-}
     secrets: [redis_url_worker, metrics_token]
     healthcheck:
       <<: *server-health

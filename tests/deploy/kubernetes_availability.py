@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from leaseforge.celery.pool import DRAIN_S
 from tests.deploy.kubernetes_rendering import Manifest, containers, of_kind, selects, settings_of, workloads
 from tests.deploy.kubernetes_rules import OURS, everywhere
 
@@ -36,7 +37,7 @@ def has_time_to_drain(manifests: Sequence[Manifest]) -> Iterator[str]:
     for name, template in workloads(manifests):
         needed_s, settings = 0, settings_of(manifests, name)
         if name == "leaseforge-worker":
-            needed_s = int(settings.get("LEASEFORGE_DRAIN_SECONDS", "30"))
+            needed_s = int(settings.get("LEASEFORGE_DRAIN_SECONDS", DRAIN_S))
         elif name in ("leaseforge-server", "leaseforge-gateway"):
             delay_s = int(settings.get("LEASEFORGE_STOP_DELAY", "0"))
             needed_s = delay_s + SERVER_STOPS_S
@@ -45,6 +46,14 @@ def has_time_to_drain(manifests: Sequence[Manifest]) -> Iterator[str]:
         grace_s = template["spec"].get("terminationGracePeriodSeconds", 30)
         if grace_s < needed_s + BEYOND_S:
             yield f"{name}: {needed_s} s to stop in, {grace_s} s of grace"
+
+
+@everywhere
+def keeps_the_defaults_of_an_application(manifests: Sequence[Manifest]) -> Iterator[str]:
+    """16 slots would be 16 processes for a Celery application, and a short drain would repeat its long tasks."""
+    if "leaseforge-worker" in dict(workloads(manifests)):
+        declared = {"LEASEFORGE_WORKER_CONCURRENCY", "LEASEFORGE_DRAIN_SECONDS"}
+        yield from declared & set(settings_of(manifests, "leaseforge-worker"))
 
 
 @everywhere

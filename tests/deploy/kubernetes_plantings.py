@@ -162,9 +162,14 @@ PLANTED: dict[str, list[Planting]] = {
     "has_time_to_drain": [
         lambda all: pod(all).update(terminationGracePeriodSeconds=30),
         lambda all: pod(all).pop("terminationGracePeriodSeconds"),
-        lambda all: settings(all, "leaseforge-worker").update(LEASEFORGE_DRAIN_SECONDS="60"),
+        lambda all: settings(all, "leaseforge-worker").update(LEASEFORGE_DRAIN_SECONDS="3660"),
+        lambda all: pod(all).update(terminationGracePeriodSeconds=60),
         lambda all: settings(all, "leaseforge-server").pop("LEASEFORGE_STOP_DELAY"),
         lambda all: settings(all, "leaseforge-server").update(LEASEFORGE_STOP_DELAY="50"),
+    ],
+    "keeps_the_defaults_of_an_application": [
+        lambda all: settings(all, "leaseforge-worker").update(LEASEFORGE_WORKER_CONCURRENCY="16"),
+        lambda all: settings(all, "leaseforge-worker").update(LEASEFORGE_DRAIN_SECONDS="30"),
     ],
     "loses_one_at_a_time_to_drained_nodes": [
         lambda all: without(all, "PodDisruptionBudget", "leaseforge-worker"),

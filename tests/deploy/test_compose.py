@@ -16,6 +16,7 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
+from leaseforge.celery.pool import DRAIN_S as CELERY_DRAIN_S
 from leaseforge.features.journal.settings import JournalSettings
 from leaseforge.model.config import Setting, declared_settings, read_settings
 from leaseforge.observability.tracing_settings import TracingSettings
@@ -94,7 +95,8 @@ def faults(composition: Mapping[str, Any]) -> Iterator[str]:
 
 def _faults_of_ours(name: str, service: Mapping[str, Any]) -> Iterator[str]:
     part = name.removesuffix("-sso")
-    if seconds(service.get("stop_grace_period", "10s")) < WorkerSettings().drain_s + 15:
+    drain_s = CELERY_DRAIN_S if part == "worker" else WorkerSettings().drain_s
+    if seconds(service.get("stop_grace_period", "10s")) < drain_s + 15:
         yield f"{name} is killed while it drains"
     if service.get("healthcheck", {}).get("test") != ["CMD", "leaseforge", "probe", part, "--ready"]:
         yield f"{name} is not asked by the product's own command whether it is ready"
@@ -175,7 +177,7 @@ def environment(name: str, **changes: str) -> Change:
         (environment("server", LEASEFORGE_AUTH_SECRET="abc"), "server carries a secret"),
         (environment("grafana", GF_SECURITY_ADMIN_PASSWORD="abc"), "grafana carries a secret"),
         (service("worker", secrets=[]), "worker is not given redis_url_worker"),
-        (service("worker", stop_grace_period="10s"), "worker is killed while it drains"),
+        (service("worker", stop_grace_period="60s"), "worker is killed while it drains"),
         (service("server", healthcheck={"test": ["CMD", "curl"]}), "not asked by the product's own command"),
         (service("worker", depends_on={}), "worker does not wait for redis"),
         (service("worker", init=False), "as zombies"),
@@ -211,6 +213,10 @@ def test_nothing_but_redis_server_and_worker_runs_without_a_profile(composition:
         "server-sso": ["sso"],
         "sso": ["sso"],
     }
+
+
+def test_worker_keeps_the_slots_of_its_application(composition: dict[str, Any]) -> None:
+    assert not composition["services"]["worker"]["environment"]["LEASEFORGE_WORKER_CONCURRENCY"]
 
 
 @pytest.mark.system

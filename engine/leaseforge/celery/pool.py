@@ -1,7 +1,9 @@
 """Gives a worker Celery's defaults, and refuses them where they would harm a program that names no pool."""
 
+import math
 import os
 from collections.abc import Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import leaseforge
@@ -13,6 +15,7 @@ if TYPE_CHECKING:
 DRAIN_S = 3600.0
 """Celery waits for its tasks without a limit. This is the longest drain time."""
 _MAX_DEFAULT_PROCESSES = 16
+_CPU_LIMIT = Path("/sys/fs/cgroup/cpu.max")
 _PACKAGES = ("leaseforge.", "leaseforge_")
 """The demo and the task of beat need no slots of their own."""
 _SETUP_SIGNALS = ("celeryd_init", "worker_init", "celeryd_after_setup")
@@ -25,8 +28,18 @@ def find_concurrency(app: "Celery") -> int | None:
     if is_default and not conf.is_prefork:
         return 1  # like Celery's worker for tests. In more threads, the tasks would share their globals
     has_processes = is_default or (conf.has_pool and conf.is_prefork)
-    cores = min(os.cpu_count() or 1, _MAX_DEFAULT_PROCESSES) if has_processes else None
+    cores = min(_count_cores(), _MAX_DEFAULT_PROCESSES) if has_processes else None
     return int(conf.worker_concurrency or 0) or cores
+
+
+def _count_cores() -> int:
+    """A container sees all cores of its machine, but may have memory for only a few processes."""
+    cores = os.cpu_count() or 1
+    try:
+        quota, period = map(int, _CPU_LIMIT.read_text("ascii").split())
+    except (OSError, ValueError):  # not in a container, or the quota is "max"
+        return cores
+    return min(cores, math.ceil(quota / period))
 
 
 def check_setup_signals(app: "Celery") -> None:

@@ -42,7 +42,8 @@ def defaults_of(*tasks, given=(), is_in_program=False):
 
 
 @pytest.fixture(autouse=True)
-def three_cores(monkeypatch):
+def three_cores(monkeypatch, tmp_path):
+    monkeypatch.setattr("leaseforge.celery.pool._CPU_LIMIT", tmp_path / "cpu.max")
     monkeypatch.setattr("os.cpu_count", lambda: 3)
 
 
@@ -61,6 +62,13 @@ def test_slots_and_drain_time(app, invoice, settings, options, expected):
     app.conf.update(settings)
 
     assert defaults_of(app, **options) == expected
+
+
+@pytest.mark.parametrize(("quota", "slots"), [("200000", 2), ("25000", 1), ("150000", 2), ("800000", 3), ("max", 3)])
+def test_default_stays_within_the_cpu_limit_of_a_container(app, invoice, tmp_path, quota, slots):
+    (tmp_path / "cpu.max").write_text(f"{quota} 100000\n")
+
+    assert Registry([app]).declared_concurrency == slots
 
 
 def test_default_is_at_most_16_processes(app, invoice, monkeypatch):

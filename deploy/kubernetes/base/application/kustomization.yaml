@@ -28,8 +28,6 @@ configMapGenerator:
       - LEASEFORGE_METRICS_ADDR=:8081
       - LEASEFORGE_LOG_FORMAT=json
       - LEASEFORGE_WORKER_QUEUES=*
-      - LEASEFORGE_WORKER_CONCURRENCY=16
-      - LEASEFORGE_DRAIN_SECONDS=30
 images:
   - name: leaseforge-server
     newTag: 1.6.0

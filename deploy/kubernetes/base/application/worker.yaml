@@ -26,8 +26,8 @@ spec:
       enableServiceLinks: false
       # Makes the pause container PID 1. As PID 1, Leaseforge would miss an early SIGTERM and leave zombie processes.
       shareProcessNamespace: true
-      # Must be longer than LEASEFORGE_DRAIN_SECONDS (30). After that time, a worker requeues its unfinished jobs.
-      terminationGracePeriodSeconds: 60
+      # Longer than any drain time. A worker exits after its own (LEASEFORGE_DRAIN_SECONDS: 30, or 3600 for Celery).
+      terminationGracePeriodSeconds: 3660
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -91,6 +91,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            # A worker that hangs cannot drain.
+            terminationGracePeriodSeconds: 60
           readinessProbe:
             httpGet: {path: /ready, port: probes}
             periodSeconds: 5
@@ -101,6 +103,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 60
+            terminationGracePeriodSeconds: 60
           resources:
             requests: {cpu: 250m, memory: 256Mi}
             # Add what your tasks need. A Python process uses about one core. The higher limit avoids CPU throttling.

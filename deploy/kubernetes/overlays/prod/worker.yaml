@@ -1,5 +1,4 @@
-# Set `args` to the task modules in your image. For long jobs, raise LEASEFORGE_DRAIN_SECONDS (30),
-# and keep terminationGracePeriodSeconds well above it.
+# Set `args` to the task modules in your image. For long jobs, raise LEASEFORGE_DRAIN_SECONDS (30).
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -7,7 +6,6 @@ metadata:
 spec:
   template:
     spec:
-      terminationGracePeriodSeconds: 60
       containers:
         - name: worker
           args: [worker, mytasks]

@@ -210,6 +210,30 @@ def test_a_client_that_has_only_read_does_not_write_to_the_former_primary(topolo
     assert audit_all(topology.promoted().client, QUEUE).records.keys() == {job.id}
 
 
+@pytest.mark.parametrize("topology", ["sentinel"], indirect=True)
+def test_a_busy_client_leaves_a_primary_that_is_cut_off_from_replicas_and_sentinels(
+    topology: Topology, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(replicas, "_REFRESH_S", 5.0)
+    primary = topology.primary.client
+    wait_for_replicas(topology.primary, 2)
+    for node in topology.nodes:
+        node.client.config_set("min-replicas-to-write", 0)
+    with connect_sync(topology.url) as store:
+        store.run(enqueue_job(new_job("echo", queue=QUEUE)))
+        # Replicas and Sentinels need these commands, and the store does not.
+        primary.execute_command("ACL", "SETUSER", "default", "-ping", "-psync", "-sync", "-slaveof", "-replicaof")
+        primary.client_kill_filter(_type="replica")
+
+        def reaches_new_primary() -> bool:
+            with suppress(StoreUnavailable):
+                store.run(enqueue_job(new_job("echo", queue=QUEUE)))
+            promoted = topology.promoted()
+            return promoted is not None and promoted.client.zcard(queue_key(QUEUE, "ready")) > 1
+
+        eventually_sync(reaches_new_primary, within_s=40, every_s=0.1)
+
+
 def _start_failover(sentinel: redis.Redis) -> bool:
     with suppress(redis.ResponseError):  # it has not yet heard from a replica
         return bool(sentinel.execute_command("SENTINEL", "FAILOVER", "jobs"))

@@ -1,6 +1,5 @@
 """Decides how many replicas a write waits for."""
 
-import math
 import re
 import time
 from dataclasses import dataclass
@@ -89,12 +88,15 @@ class Replicas:
         self._most_connected = 0
         self._slow_writes = 0
         self._left_out_until = 0.0
-        self._updated_at = -math.inf
+        self._trusted_until = 0.0
 
     def may_be_replaced(self, info: ReplicationInfo) -> bool:
-        """After SENTINEL FAILOVER, the former primary has no replica to wait for, but accepts writes for seconds."""
-        is_outdated = time.monotonic() >= self._updated_at + _REFRESH_S
-        return self.waits_for_all and is_outdated and bool(info.stream) and not info.replicas
+        """Returns whether to ask the Sentinels again. While no replica is in sync, that happens every 30 seconds.
+
+        A former primary has no replica to wait for, but accepts writes until a Sentinel reaches it.
+        """
+        is_due = time.monotonic() >= self._trusted_until
+        return self.waits_for_all and is_due and bool(info.stream) and not info.in_sync
 
     def update(self, info: ReplicationInfo) -> None:
         """Takes the current state of the primary."""
@@ -103,7 +105,9 @@ class Replicas:
             self._stream, self.count, self._left_out_until = info.stream, 0, 0.0
         if addresses != self._addresses:
             self._addresses, self.near = addresses, 0
-        self.is_required, self._updated_at = info.has_minimum, now
+        if info.in_sync or now >= self._trusted_until:
+            self._trusted_until = now + _REFRESH_S
+        self.is_required = info.has_minimum
         self._most_connected = max(self._most_connected, len(info.replicas))
         if now < self._left_out_until:
             self.expires_at = self._left_out_until

@@ -27,7 +27,6 @@ _KEY = re.compile(r"lf:\{([^{}]+)\}:(.+)", re.DOTALL)
 _OF_QUEUES = (
     "job:",
     "error:",
-    "error_jobs",
     "stats:",
     "idem:",
     "unique:",

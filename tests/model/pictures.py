@@ -177,7 +177,7 @@ class _Reader:
                 self._read_own(name, value)
             elif kind == "outbox":
                 ordered |= _texts(value).keys()
-            elif name == "error_jobs":
+            elif name == "error:jobs":
                 pass  # the model has no messages
             elif kind == "error":
                 totals[rest] = int(_texts(value)["total"])

@@ -5,6 +5,9 @@ import pytest
 from leaseforge import Client
 from leaseforge.model.errors import ScriptFault
 from leaseforge.model.steps import StepKind
+from leaseforge.store.async_store import connect
+from leaseforge.store.checks.probe import probe_job
+from leaseforge.store.permissions import producer_permissions
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_cli.commands.acl import user_rules
 from tests.releases.dumps import FOLDER, LATEST
@@ -71,6 +74,14 @@ def test_order_and_costs_need_no_new_key_or_command(url):
         producer.set_limits(worker.name, key_rate=None)
 
     assert (key.first_job, key.held, key.rate_wait_seconds > 1) == (first.id, 1, True)
+
+
+@pytest.mark.parametrize("role", ["producer", "gateway"])
+async def test_the_scratch_job_of_a_start_needs_no_new_key(url, role):
+    async with connect(url(role)) as store:
+        finding = await probe_job(store.sender(), "scratch", producer_permissions().job_transitions)
+
+    assert "a scratch job passed" in str(finding)
 
 
 def test_reader_sees_a_queue_whose_outbox_has_jobs(queue, url):

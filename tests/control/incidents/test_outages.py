@@ -47,7 +47,7 @@ def forget_statistics(raw):
 
 def age_errors(raw):
     """The errors first occurred a month ago, and were usual since then."""
-    for key in raw.keys(queue_key("pay", "error:*")):
+    for key in raw.keys(queue_key("pay", "error:[0-9a-f]*")):
         first = int(raw.hget(key, "first"))
         hours = {f"hour:{first // 3_600_000 - ago}": 1000 for ago in range(2, 26)}
         raw.hset(key, mapping={"first": first - 30 * 86_400_000, **hours})
@@ -191,7 +191,7 @@ async def test_known_type_does_not_silence_a_later_rise_of_dead_jobs(store, redi
     await stored(store)
     forget_statistics(redis_client)
     await stored(store, after_s=600)
-    for key in redis_client.keys(queue_key("pay", "error:*")):
+    for key in redis_client.keys(queue_key("pay", "error:[0-9a-f]*")):
         redis_client.hincrby(key, "first", -30 * 86_400_000)
 
     await run_jobs(store, 150, Outcome.COMPLETE)
@@ -249,7 +249,7 @@ async def test_retry_of_dead_jobs_does_not_come_first_while_others_still_fail(st
 async def test_another_error_after_a_deploy_shows_at_once(store, redis_client, completed, before, after, errors):
     await run_jobs(store, completed, Outcome.COMPLETE)
     await run_jobs(store, 30, **DOWN, **before)
-    [key] = redis_client.keys(queue_key("pay", "error:*"))
+    [key] = redis_client.keys(queue_key("pay", "error:[0-9a-f]*"))
     redis_client.hincrby(key, "first", -3 * 86_400_000)
     assert (await stored(store)).incident.error == OLD_ERROR
     age_last_errors(redis_client)
@@ -263,7 +263,7 @@ async def test_another_error_after_a_deploy_shows_at_once(store, redis_client, c
 async def test_a_rise_of_failures_is_a_warning_if_its_jobs_then_complete(store, redis_client):
     await run_jobs(store, 60, Outcome.COMPLETE)
     await run_jobs(store, 30, **DOWN)
-    [key] = redis_client.keys(queue_key("pay", "error:*"))
+    [key] = redis_client.keys(queue_key("pay", "error:[0-9a-f]*"))
     redis_client.hincrby(key, "first", -30 * 86_400_000)
     waiting = (await stored(store)).incident
 
@@ -350,7 +350,7 @@ async def test_a_release_shortly_before_the_failures_is_named(store, minutes_ago
 
 async def test_a_rise_of_polls_is_no_rise_of_failures(store, redis_client):
     await run_jobs(store, 30, Outcome.FAIL, error_kind="NotReady", is_polling=True, delay_ms=3_600_000)
-    [key] = redis_client.keys(queue_key("pay", "error:*"))
+    [key] = redis_client.keys(queue_key("pay", "error:[0-9a-f]*"))
     redis_client.hincrby(key, "first", -30 * 86_400_000)
 
     assert await stored(store) is None

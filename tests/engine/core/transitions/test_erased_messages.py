@@ -47,7 +47,7 @@ def test_the_newest_remaining_job_gives_the_message(live_queue, is_from_earlier_
         live_queue.age("dead", jobs, 1000)
         live_queue.raw.zadd(live_queue.key(f"index:error:{live_queue.field(jobs[0], 'fp')}"), {jobs[-1]: order})
     if is_from_earlier_release:
-        live_queue.raw.delete(live_queue.key("error_jobs"))
+        live_queue.raw.delete(live_queue.key("error:jobs"))
 
     seen = []
     for job_id in (jobs[2], jobs[0], jobs[1]):

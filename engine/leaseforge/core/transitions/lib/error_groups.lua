@@ -2,7 +2,8 @@
 -- uses records
 
 -- A hash from each error group to the job whose message it shows.
-local MESSAGE_SOURCES = PREFIX .. 'error_jobs'
+-- The producer's Redis user may write `error:*`. No group is named `jobs`.
+local MESSAGE_SOURCES = PREFIX .. 'error:jobs'
 
 -- Returns whether one more error group whose key starts with `prefix` fits under `limit`. At the limit it removes the
 -- group that was not seen for longest, if that was a day or more and the group has no dead jobs.

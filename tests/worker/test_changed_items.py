@@ -1,7 +1,9 @@
 """No item of a loop or of `map` gets the result of another, and harmless deploys pass."""
 
 import asyncio
+import uuid
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 
@@ -12,7 +14,7 @@ from pydantic import BaseModel
 from leaseforge import AsyncSteps, Client, PermanentFailure, Steps, Worker, current_context, named_job, task
 from leaseforge.model.steps import Child
 from leaseforge.tasks.child_matching import describe_items, digest_job, match_children
-from leaseforge.testing import run_task
+from leaseforge.testing import EagerClient, run_task
 
 NAMES = ["ada", "bob", "cyd"]
 
@@ -81,6 +83,46 @@ def test_positions_count_only_if_a_deploy_may_have_rewritten_all_jobs(later, opt
 )
 def test_other_items_get_no_child(first, later):
     assert match(first, later) == [None] * len(later)
+
+
+@pytest.mark.parametrize("names", [NAMES, ["ada"]], ids=["three jobs", "one job"])
+@pytest.mark.parametrize(
+    "stamp",
+    [
+        lambda time: time,
+        lambda time: time.replace(tzinfo=None),
+        lambda time: time.astimezone().replace(tzinfo=None),
+        lambda time: time.timestamp(),
+        lambda time: [{"at": time}],
+    ],
+    ids=["aware", "naive UTC", "naive local", "seconds", "in a list"],
+)
+def test_current_time_is_no_part_of_an_item(stamp, names):
+    def build(names, seconds):
+        start = datetime.now(UTC) + timedelta(seconds=seconds)
+        return [{"name": name, "at": stamp(start + timedelta(seconds=n))} for n, name in enumerate(names)]
+
+    assert match(build(names, -5), build(names[::-1], 3600)) == list(range(len(names)))[::-1]
+    assert match(build(names, -5), build(map(str.upper, names), 3600)) == [None] * len(names)
+    assert match(build(names, -3600), build(names, -5)) == [None] * len(names)
+
+
+def test_current_time_is_the_item_if_nothing_else_differs():
+    now = datetime.now(UTC)
+    first, later = ([{"shop": "acme", "second": now - timedelta(seconds=n)} for n in ns] for ns in ((3, 4), (1, 2)))
+
+    assert match(first, later) == [None, None]
+
+
+def test_map_with_random_ids_fails_in_its_first_test_and_names_the_field():
+    @task
+    def parent() -> None:
+        Steps().map("m", [named_job("ship", {"order": {"id": uuid.uuid4()}, "tax": 1}) for _ in range(2)])
+
+    message = run_task(parent.job(), steps={"m": [None, None]}).error.message
+
+    assert "has other jobs than it started (compared by 'order.id')" in message
+    assert "create random values and times in a step" in message
 
 
 def test_stored_digests_stay_the_same():
@@ -232,6 +274,38 @@ def test_polling_loop_passes_when_a_deploy_changes_its_arguments_and_is_rolled_b
             Steps().run(f"poll {turn}", charge, version)
 
     assert run_task(poll.job()).state == "completed"
+
+
+def test_loop_with_the_item_in_its_names_may_pass_a_counter():
+    @task
+    def loop() -> None:
+        for n, name in enumerate(NAMES if current_context().attempt <= len(NAMES) else reversed(NAMES)):
+            Steps().run(f"report {name}", charge, n)
+
+    assert run_task(loop.job()).state == "completed"
+
+
+@dataclass
+class Api:
+    token: str = ""
+
+    def poll(self):
+        self.token = "token"
+
+
+def test_polling_loop_passes_when_a_step_changes_its_own_argument():
+    @task
+    def poll() -> int:
+        api, attempt = Api(), current_context().attempt
+        for turn in range(5):
+            Steps().run(f"poll {turn}", api.poll)
+            if (attempt, turn) == (1, 1):
+                raise ConnectionError
+        return attempt
+
+    eager = EagerClient()
+
+    assert eager.result(eager.enqueue(poll.job())) == 2
 
 
 def note(file: str, name: str) -> None:

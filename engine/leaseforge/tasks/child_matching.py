@@ -7,6 +7,7 @@ from the other jobs. Redis keeps the digests of jobs and items, so every release
 import inspect
 import sys
 from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime, timedelta
 from functools import cache
 from hashlib import sha256
 from itertools import takewhile
@@ -22,6 +23,8 @@ _MAX_FIELDS = 200
 """With more fields, the whole payload is the item."""
 _MAX_KEYS = 100
 """An object with more keys holds data, not fields, so it counts as one value."""
+_MAX_CLOCK_AGE = timedelta(minutes=1)
+"""A time this close to now counts as read from the clock."""
 _Path = tuple[str, ...]
 
 
@@ -101,7 +104,15 @@ def describe_items(jobs: Sequence[NewJob], code: str) -> str:
     if len(fields) > _MAX_FIELDS:
         fields = [()]
     fields = [path for path in fields if _differ([_pick(value, path) for value in values])] or fields
+    # Each attempt reads the clock again. A random id has no such rule, because it looks like the id of a row.
+    fields = [path for path in fields if not _is_current_time([_pick(value, path) for value in values])] or fields
     return msgspec.json.encode(_Items(code, fields, _digest_items(jobs, values, fields))).decode()
+
+
+def name_item_fields(children: Sequence[Child]) -> list[str]:
+    """Returns the names of the fields that tell the children apart."""
+    fields = _ITEMS.decode(children[0].items).fields if children[0].items else ()
+    return [".".join(path) for path in fields if path]
 
 
 def _read_payload(job: NewJob) -> Any:
@@ -130,6 +141,19 @@ def _pick(value: Any, path: _Path) -> Any:
 
 def _differ(column: Sequence[Any]) -> bool:
     return any(value != column[0] for value in column)
+
+
+def _is_current_time(value: Any) -> bool:
+    """Reads ISO 8601 and Unix time. Without a zone, a time may be local or UTC."""
+    if value and isinstance(value, list):
+        return all(map(_is_current_time, value))
+    try:
+        time = msgspec.convert(value, datetime, strict=False)
+    except msgspec.ValidationError:
+        return False
+    now = datetime.now(UTC)
+    clocks = [now] if time.tzinfo else [now.replace(tzinfo=None), now.astimezone().replace(tzinfo=None)]
+    return any(abs(clock - time) < _MAX_CLOCK_AGE for clock in clocks)
 
 
 def _digest_items(jobs: Sequence[NewJob], values: Sequence[Any], fields: Sequence[_Path]) -> list[str]:

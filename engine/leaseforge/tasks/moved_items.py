@@ -1,6 +1,7 @@
 """Notices when the items of a counted loop have moved to other steps, as they do if the loop runs over a set."""
 
 import dataclasses
+import re
 import sys
 from collections.abc import Iterable
 from datetime import date, time, timedelta
@@ -23,21 +24,23 @@ _MAX_VALUES = 100
 _MAX_MEMBERS = 20
 _MAX_TEXT = 1000
 """Only the start of large arguments counts, because each attempt digests the calls of all its steps."""
+_NUMBER = re.compile(r"\d+")
 _SCALARS = (int, float, NoneType, Enum, Decimal, UUID, date, time, timedelta, PurePath)
 
 
 class MovedItems:
     """Compares the arguments of an attempt's steps with the stored ones, each as a digest.
 
-    Arguments that only change pass, because tokens and deploys change them.
+    Arguments that only change pass, because tokens and deploys change them. Steps belong to one loop if their names
+    differ only in numbers. Other names have the item, so they move with it.
     """
 
     def __init__(self) -> None:
         self.has_moved = False
-        self._lost: dict[str, str] = {}
-        """The stored steps that now have other arguments, by their stored ones."""
-        self._gained: dict[str, str] = {}
-        """These steps and the new ones, by the arguments that they have now."""
+        self._lost: dict[tuple[str, str], str] = {}
+        """The stored steps that now have other arguments, by their loop and their stored ones."""
+        self._gained: dict[tuple[str, str], str] = {}
+        """These steps and the new ones, by their loop and the arguments that they have now."""
 
     def check(self, name: str, stored: str | None, current: str) -> None:
         """Raises BadStep if arguments have moved between this step and another.
@@ -46,17 +49,23 @@ class MovedItems:
         """
         if stored == current or "" in (stored, current):
             return
+        loop = _NUMBER.sub("", name)
         # Both steps must have changed. After a deploy, the equal steps of a polling loop have old and new arguments.
-        if other := self._lost.get(current) or (stored and self._gained.get(stored)):
+        if other := self._lost.get((loop, current)) or (stored and self._gained.get((loop, stored))):
             self.has_moved = True
             raise BadStep(
                 f"and step {other!r} have swapped arguments since an earlier attempt, so an item would get the result "
                 "of another: put the item into the name in place of a counter, or loop in a fixed order. "
-                "Before you retry this job, check which items it has done"
+                "Choose random arguments inside the step. Before you retry this job, check which items it has done"
             )
         if stored:
-            self._lost[stored] = name
-        self._gained[current] = name
+            self._lost[loop, stored] = name
+        self._gained[loop, current] = name
+
+    def allow_changed_arguments(self, name: str, job_id: str, call: partial[Any]) -> None:
+        """Notes the arguments after a step has run. If it has changed them, the next step may have them too."""
+        if self._lost:
+            self._lost.pop((_NUMBER.sub("", name), digest_call(job_id, call)), None)
 
 
 def digest_call(job_id: str, call: partial[Any]) -> str:

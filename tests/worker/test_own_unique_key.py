@@ -2,8 +2,9 @@
 
 import pytest
 
-from leaseforge import Client, Worker, current_context, default_client, task
+from leaseforge import BadInput, Client, Worker, current_context, default_client, task
 from leaseforge.client.default import redirect_to
+from leaseforge.testing import EagerClient
 
 pytestmark = pytest.mark.slow
 
@@ -57,3 +58,40 @@ def test_other_calls_work_as_usual(client, how, is_created):
 
     assert client.result(job, timeout=0) is is_created
     assert len(list(client.jobs("type:poll state:completed"))) == 1 + is_created
+
+
+def run_eagerly(create_next, **options):
+    eager, pages = EagerClient(raises=True), []
+
+    @task(unique="feed", max_attempts=1, **options)
+    def read(page: int) -> None:
+        pages.append(page)
+        if len(pages) == 1:
+            create_next(eager, read)
+
+    eager.enqueue(read.job(1))
+    return pages
+
+
+@pytest.mark.parametrize(
+    "create_next",
+    [lambda eager, read: eager.enqueue(read.job(2)), lambda eager, read: eager.enqueue(read.using(delay=60).job(1))],
+    ids=["arguments", "delay"],
+)
+def test_eager_mode_raises_the_same_error(create_next):
+    with pytest.raises(BadInput, match="holds this key"):
+        run_eagerly(create_next)
+
+
+@pytest.mark.parametrize(
+    ("create_next", "options"),
+    [
+        (lambda eager, read: current_context().enqueue(read.job(2)), {}),
+        (lambda eager, read: eager.enqueue(read.using(unique=False).job(2)), {}),
+        (lambda eager, read: eager.enqueue(read.using(queue="other").job(2)), {}),
+        (lambda eager, read: eager.enqueue(read.job(2)), {"debounce": 5}),
+    ],
+    ids=["follow-up", "no key", "other queue", "debounce"],
+)
+def test_eager_mode_runs_the_jobs_that_redis_would_store(create_next, options):
+    assert run_eagerly(create_next, **options) == [1, 2]

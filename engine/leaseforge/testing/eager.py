@@ -21,7 +21,7 @@ from leaseforge.observability import sentry, tracing
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.tasks.definition import AnyTask, build_job
 from leaseforge.tasks.django_connections import pass_on_shared_connections, share_async_connections, share_connections
-from leaseforge.testing.eager_jobs import EagerAttempt, EagerJob
+from leaseforge.testing.eager_jobs import EagerAttempt, EagerJob, check_unique_key
 
 Out = TypeVar("Out")
 
@@ -121,6 +121,7 @@ class EagerClient(Client):
 
 
 def _start(new_job: NewJob[Any]) -> EagerJob:
+    check_unique_key(new_job)
     job = EagerJob(new_job, _keep)
     if job.outermost is job:  # otherwise an outer job has yet to log or raise the exceptions
         _drop_old_tracebacks()

@@ -297,6 +297,22 @@ def test_imported_task_whose_jobs_another_one_would_run_is_refused(write, tmp_pa
         load_tasks(["author_mail"], folder=tmp_path)
 
 
+def test_imported_task_in_a_class_is_refused_too(write, tmp_path):
+    write("author_billing.py", "from leaseforge import task\nclass Bills:\n @staticmethod\n @task\n def remind(): ...")
+    write("author_mail.py", "import author_billing\n" + REMIND.format(""))
+
+    with pytest.raises(LoadError, match=r"run the jobs of author_billing\.Bills\.remind with author_mail\.remind"):
+        load_tasks(["author_mail"], folder=tmp_path)
+
+
+def test_file_that_is_imported_by_two_paths_is_no_conflict(write, tmp_path):
+    write("author_billing.py", REMIND.format(""))
+    write("author_mail.py", "import author_alias\nfrom author_billing import remind\n")
+    (tmp_path / "author_alias.py").symlink_to("author_billing.py")
+
+    assert load_tasks(["author_mail"], folder=tmp_path).names() == ("remind",)
+
+
 @pytest.mark.parametrize("options", ["queue='other'", "name='billing.remind'"])
 def test_imported_task_with_another_queue_or_name_is_no_conflict(write, tmp_path, options):
     write("author_billing.py", REMIND.format(options))

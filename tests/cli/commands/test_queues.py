@@ -156,6 +156,7 @@ def test_show_names_a_debt_its_job_and_the_command_that_forgives_it(run: Run, ap
     assert run("queues", "limit", "cli.debt", "--rate", "2.5").err == ""
     assert run(*forgive.split(), "--key", "acme").out == "the key acme of cli.debt has no debt\n"
     assert run(*forgive.split()).out == "forgave the debt of cli.debt\n"
+    assert run(*forgive.split()).out == "cli.debt has no debt. For the debt of a key, add --key\n"
     assert "forgive" not in run("queues", "show", "cli.debt").out
 
 

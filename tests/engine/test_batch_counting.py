@@ -203,14 +203,14 @@ def test_bad_input_stores_nothing(live_queue: LiveQueue, queue: str, delay_ms: i
         live_queue.run(create_batch([replace(job(), queue=queue)], job(delay_ms=delay_ms), within_ms=within_ms))
 
 
-def test_a_member_that_its_queue_refuses_counts_as_removed(live_queue: LiveQueue) -> None:
+def test_a_member_that_its_queue_refuses_counts_as_dead(live_queue: LiveQueue) -> None:
     then = start(live_queue, job())
     member = replace(job(), queue="no name", batch=then, batch_queue="line")
     live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, follow_ups=(member,))
 
     live_queue.run(forward_follow_ups("line"))
 
-    assert live_queue.claim_one().members == Members(completed=1, removed=1)
+    assert live_queue.claim_one().members == Members(completed=1, dead=1)
 
 
 def test_another_queue_reports_until_the_batch_is_over(live_queue: LiveQueue) -> None:

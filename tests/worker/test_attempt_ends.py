@@ -127,7 +127,7 @@ async def test_a_settlement_that_cannot_be_sent_fails_only_its_own_job(store, re
 async def test_a_job_that_no_code_works_on_loses_its_lease(store, redis_url, monkeypatch):
     async with a_worker(redis_url, *DEMO, lease_s=0.5, retry_delay_s=0.01) as worker:
         await eventually(lambda: worker.is_claiming)
-        monkeypatch.setattr(worker._jobs._settlements, "settle", lambda job: monkeypatch.undo())
+        monkeypatch.setattr(worker._jobs._settlements, "settle", lambda job, buffered: monkeypatch.undo())
         [job_id] = await enqueue(store, new_job("echo", 1))
 
         job = await ended(store, job_id)

@@ -48,7 +48,7 @@ class Timeline:
 
 
 @pytest.fixture(scope="module")
-async def client(store):
+async def client(store, paused_incident_loops):
     async with serving(store, ALERT_PRIVATE_HOSTS="127.0.0.1") as connected:
         yield connected
 

@@ -142,7 +142,7 @@ async def test_a_job_is_limited_whether_it_comes_from_redis_or_the_journal(ident
     reader = Reader(store, identity, Mock(search=AsyncMock(return_value=page)))
 
     from_redis = await reader.get_job(job_id)
-    [from_journal] = (await reader.search_history(created_by=None)).items
+    [from_journal] = (await reader.search_history(queue=None, tag=None, created_by=None)).items
 
     assert from_redis.payload == from_journal.payload == (b"[1]" if can_read else b"")
 

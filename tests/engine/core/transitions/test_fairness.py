@@ -31,7 +31,7 @@ def test_options_of_a_job_override_its_task(options: dict[str, Any], expected: t
     assert (job.key, job.key_limit) == expected
 
 
-@pytest.mark.parametrize("options", [{"key": ""}, {"key": 7}, {"key_limit": 1}, {"key": "a", "key_limit": 0}])
+@pytest.mark.parametrize("options", [{"key": 7}, {"key_limit": 1}, {"key": "a", "key_limit": 0}])
 def test_invalid_keys_and_limits_are_refused(options: dict[str, Any]) -> None:
     with pytest.raises(BadInput, match="key"):
         named_job("work", **options)

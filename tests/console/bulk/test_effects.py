@@ -206,3 +206,14 @@ async def test_dialog_advises_a_pause_while_jobs_start_quickly(operator, queue, 
     dialog = await operator.text(f"{path}/run")
 
     assert ("Jobs start quickly in default." in dialog) is is_advised
+
+
+async def test_deletion_promises_no_undo_for_jobs_of_the_history(operator, store, redis_url):
+    await add(store, 3)
+    path = await prepare(operator, action="delete", q="state:ready")
+    with LiveQueue(redis_url) as queue:
+        queue.raw.hset(f"lf:{{sys}}:bulk:{path.rpartition('/')[2]}", "in_history", 2)
+
+    dialog = await operator.text(f"{path}/run")
+
+    assert "You can restore 1 of them for 24 hours. 2 jobs are only in the job history." in dialog

@@ -79,7 +79,7 @@ class Reader:
         return await self.store.run(count_jobs(await limit_search(self.store, self.identity, query)))
 
     async def search_history(
-        self, *, queue: str | None, tag: str | None, created_by: str | None, **filters: Any
+        self, *, created_by: str | None, queue: str | None = None, tag: str | None = None, **filters: Any
     ) -> "HistoryPage | None":
         """Searches the journal. Returns None if there is nothing to search. Raises QueueNotPermitted.
 

@@ -118,6 +118,21 @@ async def test_a_job_in_both_stores_counts_once(shop):
     assert (operation["counts"]["total"], operation["counts"]["done"], await shop.history()) == (2, 2, set())
 
 
+async def test_a_job_that_stays_only_for_its_result_is_erased_in_redis_too(shop):
+    job_id = shop.queue.add(tags=("vip",))
+    shop.queue.settle(shop.queue.claim_one(), Outcome.COMPLETE)
+    shop.queue.raw.hset(shop.queue.record_key(job_id), "keep_until", shop.queue.now_ms() + 600_000)
+    await copy_all(shop.store, shop.url)
+    shop.queue.age("completed", [job_id], 60_000)
+    shop.queue.run(trim_call(shop.queue.name, age_ms=1))
+    assert shop.queue.raw.ttl(shop.queue.record_key(job_id)) > 0
+
+    async with shop.searching():
+        done = [(await shop.run(action, "tag:vip"))["counts"]["done"] for action in ("delete", "erase")]
+
+    assert (done, shop.queue.raw.keys(f"*{job_id}*"), await shop.history()) == ([1, 1], [], set())
+
+
 async def test_an_operation_and_its_audit_entry_keep_only_the_kind_of_an_error(shop):
     job_id = shop.queue.add()
     shop.queue.kill(job_id, error_kind="SMTPError", error_message=ADDRESS)

@@ -4,12 +4,15 @@ import asyncio
 import time
 import uuid
 from dataclasses import replace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
 
 from leaseforge import AsyncClient, BadInput, Client, IdempotencyConflict, NewJob, Schedule, named_job, task
+from leaseforge.core.queries import task_catalog
 from leaseforge.core.queries.task_catalog import read_catalog
+from leaseforge.model.task_options import TaskCatalog
 from tests.support import eventually_sync
 from tests.support.published_tasks import disable_catalog_caches, publish
 from tests.support.raw_client import raw_client
@@ -215,6 +218,16 @@ def test_repeat_follows_a_request_that_is_still_on_its_way(client, redis_url):
     deploy(client, old, define(queue="new"))
 
     assert client.enqueue("work", idempotency_key="k").queue == "old"
+
+
+def test_caller_who_does_not_know_a_new_task_yet_finds_its_job(client, monkeypatch):
+    client.run(publish(define(queue="new")))
+    first = client.enqueue("work", idempotency_key="k")
+    monkeypatch.setattr(task_catalog, "_catalogs", Mock(get=lambda _revision: TaskCatalog()))
+
+    repeat = client.enqueue("work", idempotency_key="k")
+
+    assert (repeat.id, repeat.queue, repeat.created) == (first.id, "new", False)
 
 
 def test_one_key_serves_tasks_of_different_queues(client):

@@ -86,7 +86,8 @@ def inherit_at_once(job: NewJob, catalog: TaskCatalog) -> NewJob | None:
 
 
 def _needs_pin(job: NewJob, catalog: TaskCatalog) -> bool:
-    return _is_repeatable(job) and len(_possible_queues(job, catalog)) > 1
+    """An unknown type needs one too: another process may already know the queue of its first worker."""
+    return _is_repeatable(job) and (job.type not in catalog.versions or len(_possible_queues(job, catalog)) > 1)
 
 
 def _is_repeatable(job: NewJob) -> bool:

@@ -1,4 +1,4 @@
-"""What the forms for a job and a schedule say about the options that a job inherits from its task."""
+"""Describes the options that a job inherits from its task, in the forms for a job and a schedule."""
 
 import math
 from collections.abc import Iterator

@@ -133,7 +133,7 @@ def _kind_of_enum(cls: type[Enum]) -> FieldKind | None:
 
 
 def _describe_model_field(model: Any, outer: list[str], path: Sequence[str]) -> Computed:
-    """Reads Pydantic's core schema, in which each validator is a node of its own."""
+    """Reads Pydantic's core schema, in which each validator is a separate node."""
     schema = model.__pydantic_core_schema__
     definitions = {each["ref"]: each for each in schema.get("definitions", ())}
 

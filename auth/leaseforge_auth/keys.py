@@ -52,7 +52,7 @@ AUDIT_OPEN = _key("audit:open")
 
 
 def account(username: str) -> str:
-    """Hash: password, roles, epoch, origin, disabled, ends_at, person."""
+    """Hash: password, roles, epoch, origin, disabled, ends_at, person, jobs_since."""
     return _key(f"account:{username}")
 
 

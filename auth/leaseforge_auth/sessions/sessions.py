@@ -81,10 +81,17 @@ class Sessions:
         )
         if found is None:
             return None
-        username, grants, time_zone = found
+        username, grants, time_zone, jobs_since = found
         roles, token = decode_roles(grants), csrf.token_for(session_id)
         return Identity(
-            username, roles, permissions_of(roles), "session", token, time_zone=time_zone, queues=decode_queues(grants)
+            username,
+            roles,
+            permissions_of(roles),
+            "session",
+            token,
+            time_zone=time_zone,
+            queues=decode_queues(grants),
+            jobs_since_ms=int(jobs_since) if jobs_since else None,
         )
 
     async def ended(self, session_ids: Sequence[str]) -> frozenset[str]:

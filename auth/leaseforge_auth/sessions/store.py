@@ -68,11 +68,11 @@ def open_session(
     )
 
 
-def read_session(session_id: str, *, idle_ms: int, absolute_ms: int, extend: bool) -> Call[tuple[str, str, str] | None]:
-    """Returns username, stored roles and time zone of the session's account, or None if the session has ended."""
+def read_session(session_id: str, *, idle_ms: int, absolute_ms: int, extend: bool) -> Call[tuple[str, ...] | None]:
+    """Returns username, stored roles, time zone and `jobs_since` of the account, or None if the session has ended."""
 
-    def read(raw: Sequence[bytes]) -> tuple[str, str, str] | None:
-        return (raw[0].decode(), raw[1].decode(), raw[2].decode()) if raw else None
+    def read(raw: Sequence[bytes]) -> tuple[str, ...] | None:
+        return tuple(value.decode() for value in raw) or None
 
     args: tuple[tuple[str, Arg], ...] = (("idle_ms", idle_ms), ("absolute_ms", absolute_ms), ("extend", int(extend)))
     return script_call("session_read", args, read, session=keys.session(session_id))

@@ -10,7 +10,7 @@ from leaseforge.model.jobs import Enqueued, Job, JobState, NewJob, ResultCode
 from leaseforge.model.payloads import sort_keys
 from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
-from leaseforge_auth.access.jobs import may_read_payload
+from leaseforge_auth.access.jobs import is_creator, may_read_payload
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.enqueue import enqueue_jobs
 from leaseforge_control.actions.task_access import authorize_jobs
@@ -77,7 +77,7 @@ def _describe(job: NewJob, enqueued: Enqueued, *, is_deleted: bool) -> ImportRes
 
 async def _compare(context: ActionContext, job: NewJob, earlier: Job | NewJob) -> ImportResult:
     """Returns the result for a job whose id is taken. It must not let the caller guess the content of others' jobs."""
-    is_own = earlier.created_by == context.identity.username
+    is_own = is_creator(context.identity, earlier)
     if not is_own and not may_read_payload(context.identity, earlier):
         return ImportResult(job.id, ResultCode.DUPLICATE, "another user imported a job with this id")
     size = len(job.payload) + len(earlier.payload or b"")

@@ -12,7 +12,7 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.model.json_depth import check_json_depth
 from leaseforge.model.steps import Step, check_step_name
 from leaseforge.observability import log_events
-from leaseforge_auth.access.jobs import can_view
+from leaseforge_auth.access.jobs import can_view, is_creator
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
@@ -27,7 +27,7 @@ async def signal_job(context: ActionContext, job_id: str, name: str, value: byte
     Raises BadInput, SignalConflict, SignalTooLate, TooManySignals.
     """
     job, identity = await context.store.run(get_job_summary(job_id, with_deleted=True)), context.identity
-    if not identity.can(Permission.JOBS_WRITE) and job.created_by != identity.username:
+    if not identity.can(Permission.JOBS_WRITE) and not is_creator(identity, job):
         raise NotPermitted(Permission.JOBS_WRITE) if can_view(identity, job) else JobNotFound(job_id)
     authorize_found(context, job)
     name = check_step_name(name)

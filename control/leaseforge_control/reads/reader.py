@@ -1,6 +1,7 @@
 """Reads from Redis for one caller, and from the Postgres journal the jobs that Redis no longer has."""
 
 from dataclasses import dataclass, replace
+from datetime import UTC
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from leaseforge.core.queries.jobs import get_job
@@ -89,6 +90,9 @@ class Reader:
             if created_by not in (None, self.identity.username):
                 return None
             created_by = self.identity.username
+            if since := self.identity.jobs_since:
+                start = filters.get("created_from") or since
+                filters["created_from"] = max(since, start.replace(tzinfo=start.tzinfo or UTC))
         if self.history is None:
             return None
         queues: tuple[str, ...] | None = (queue,) if queue else None

@@ -10,7 +10,9 @@ from leaseforge.features.journal.migrate import migrate
 from leaseforge.model.keys import queue_key
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
+from leaseforge_auth.accounts.store import delete_account
 from tests.api.conftest import Bearer, Client, serving
+from tests.api.users.test_reused_names import add_ada
 from tests.control.actions.limited import check_refusal, create_token
 from tests.engine.features.journal.copies import copy_all
 from tests.engine.features.journal.postgres import PostgresServer
@@ -109,3 +111,16 @@ async def test_while_postgres_is_away_only_jobs_that_redis_lacks_fail(
 
     assert there.status_code == 200
     assert (unknown.status_code, unknown.json()["type"]) == (503, "urn:leaseforge:problem:journal-unavailable")
+
+
+async def test_new_account_does_not_find_the_history_of_a_deleted_one(journaled, store, postgres, admin):
+    for _ in range(2):
+        await store.run(delete_account("ada"))
+        ada = await add_ada(journaled, store, Role.PRODUCER)
+        job_id = (await journaled.post("/api/jobs", json=JOB, headers=ada)).json()["id"]
+        await journaled.post(f"/api/jobs/{job_id}/cancel", headers=admin)
+    await copy_all(store, postgres.dsn(), "mail")
+
+    for query in ("", "from=2020-01-01T00:00:00"):
+        found = (await journaled.get(f"/api/jobs/history?{query}", headers=ada)).json()
+        assert [job["id"] for job in found["items"]] == [job_id]

@@ -10,7 +10,14 @@ from leaseforge.model.errors import BadInput
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.passwords import Passwords
-from leaseforge_auth.accounts.store import AccountInfo, account_info, create_account, list_accounts
+from leaseforge_auth.accounts.store import (
+    AccountInfo,
+    account_info,
+    create_account,
+    delete_account,
+    list_accounts,
+    read_token,
+)
 from leaseforge_auth.accounts.users import Users
 from tests.auth.oidc.conftest import AtFake, Browser, Serve, Site, audited, begin, query_of, serving
 from tests.auth.oidc.providers.fake import ACCESS_TOKEN, FakeProvider
@@ -397,3 +404,12 @@ async def test_each_login_takes_the_queues_from_the_groups(site: Site, fake: Fak
 
     await enter(site, fake, groups=["shop", "ops"])
     assert (await account(store)).queues is None
+
+
+async def test_account_with_the_name_of_a_deleted_one_owns_only_later_jobs(site, fake, store):
+    await store.run(create_account(ADA, password_hash="", roles=[Role.PRODUCER], origin="api"))
+    await store.run(delete_account(ADA))
+
+    await enter(site, fake, groups=["ops"])
+
+    assert (await store.run(read_token(ADA, "jti"))).jobs_since_ms is not None

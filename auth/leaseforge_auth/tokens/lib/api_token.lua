@@ -1,14 +1,14 @@
 -- Shared by the scripts for API tokens.
 -- uses account_status
 
--- Returns the roles of a token's creator, and the time at which the creator must have logged in again, if there is one.
--- The roles are '' from that time on. A personal token stores `login_within`; a service token uses the server's.
+-- Returns the roles of a token's creator, the time at which the creator must have logged in again, and `jobs_since`.
+-- The roles are '' once a login is due. A personal token stores `login_within`; a service token uses the server's.
 -- Returns nothing if the account is deleted, disabled, has ended, was removed from the settings, or was logged out
 -- everywhere after the token was created.
 local function read_creator(kind, owner, created_at, login_within, service_login_within)
   -- KEYS cannot list the account, because only the token names it. All lf-auth keys share one slot.
   local account = redis.call('HMGET', string.sub(KEYS[1], 1, -6) .. 'account:' .. (owner or ''), 'epoch', 'disabled',
-    'ends_at', 'created_at', 'logged_out_at', 'roles', 'last_login_at', 'origin')
+    'ends_at', 'created_at', 'logged_out_at', 'roles', 'last_login_at', 'origin', 'jobs_since')
   local created = tonumber(created_at) or 0
   local is_revoked = created < (tonumber(account[4]) or 0) or created <= (tonumber(account[5]) or 0)
   local is_removed = account[8] == 'settings' and account[6] == ''
@@ -20,7 +20,7 @@ local function read_creator(kind, owner, created_at, login_within, service_login
   end
   local login_due_at = login_within and (tonumber(account[7]) or created) + tonumber(login_within)
   local is_login_due = login_due_at and login_due_at <= NOW
-  return is_login_due and '' or account[6] or '', login_due_at
+  return is_login_due and '' or account[6] or '', login_due_at, account[9]
 end
 
 -- Returns the fields of an API token without its digest, and whether it is active: a personal token ends with its account.

@@ -1,6 +1,7 @@
 """Imports the isolated tasks in a child process."""
 
 import importlib
+import sys
 from collections.abc import Sequence
 
 from leaseforge.model.jobs import Options
@@ -25,6 +26,10 @@ def import_tasks(references: Sequence[TaskReference]) -> Registry:
         registry.add(task)
         if reference.name not in registry:
             raise TaskError(f"{reference.task} is named '{task.name}' in the child process, not '{reference.name}'")
+    for module in {reference.module for reference in references} & sys.modules.keys():
+        # isinstance would evaluate lazy objects, such as Django's settings.
+        tasks = [value for value in vars(sys.modules[module]).values() if issubclass(type(value), Task)]
+        registry.other_tasks |= {task.name: task for task in tasks}
     return registry
 
 

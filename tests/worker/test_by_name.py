@@ -50,6 +50,7 @@ def from_step(ctx: Context, name: str) -> None:
         (from_thread, "remote", ("remote", 0, "Ada", 4, False, None)),
         (from_thread, "unknown", ("main", 0, None, None, False, None)),
         (from_child, "apply_event", ("events", 3, "Ada", 1, True, None)),
+        (from_child, "without_queue", ("main", 0, "ada", 2, False, "without_queue:ADA")),
         (from_child, "remote", ("remote", 0, "Ada", 4, False, None)),
         (from_step, "apply_event", ("events", 3, "Ada", 1, False, None)),
         (from_step, "without_queue", ("default", 0, "ada", 2, False, None)),
@@ -72,6 +73,16 @@ def test_follow_up_stays_with_its_parent_if_its_queue_never_had_a_worker(redis_u
         [job] = eventually_sync(lambda: list(client.jobs("type:apply_event")))
 
     assert (job.queue, job.ordered) == ("main", True)
+
+
+def test_own_task_wins_over_one_of_the_same_name_in_default(redis_url):
+    with Client(redis_url) as client:
+        client.run(publish(task(name="apply_event")(lambda: None)))
+        with Worker([from_step, apply_event], redis_url=redis_url):
+            client.enqueue(from_step, "apply_event")
+            [job] = eventually_sync(lambda: list(client.jobs("type:apply_event")))
+
+    assert job.queue == "events"
 
 
 def test_version_ends_when_its_worker_stops(sync_store, redis_url):

@@ -18,8 +18,9 @@ from leaseforge.model.validation import check_job, name_problems
 DEFAULT_QUEUE = "default"
 EVERY_QUEUE = "*"
 
-FieldKind = Literal["str", "int", "uuid", "any"]
-_FIELD_TYPES: dict[FieldKind, Any] = {"str": str, "int": int, "uuid": UUID, "any": str | int | float}
+FieldKind = Literal["str", "int", "lax_int", "uuid", "any"]
+"""`lax_int` also reads `"7"` and `7.0`, as Pydantic does."""
+_FIELD_TYPES: dict[FieldKind, Any] = {"str": str, "int": int, "lax_int": int, "uuid": UUID, "any": str | int | float}
 _split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _split_array = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
@@ -46,7 +47,7 @@ class Computed(msgspec.Struct, frozen=True, omit_defaults=True):
                 raw: bytes | msgspec.Raw = b"{}" if path and payload in (b"", b"null") else payload
                 for step in path:
                     raw = _split_array(raw)[step] if isinstance(step, int) else _split_object(raw)[step]
-                return msgspec.json.decode(raw, type=_FIELD_TYPES[self.kind])
+                return msgspec.json.decode(raw, type=_FIELD_TYPES[self.kind], strict=self.kind != "lax_int")
             except LookupError:
                 continue
             except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
@@ -110,7 +111,12 @@ class TaskCatalog(msgspec.Struct, frozen=True):
 
     def find_required_queue(self, job_type: str, queue: str, has_queue: Callable[[str], bool]) -> str | None:
         """Returns the task's own queue, if a caller who lacks it must not run the task in `queue`."""
-        current = _current_versions(self.versions.get(job_type, ()))
+        versions = self.versions.get(job_type, ())
+        current = _current_versions(versions)
+        if not any(each.applies_in(queue) for each in current):
+            # The queue may belong to an application whose workers start only when it has jobs.
+            apps = {each.options.app for each in current}
+            current += [each for each in versions if each.options.app not in apps and each.options.queue == queue]
         tasks = [version.options for version in [each for each in current if each.applies_in(queue)] or current]
         for task in tasks:
             is_allowed_here = any(fnmatchcase(queue, pattern) for pattern in task.allowed_queues)
@@ -136,6 +142,10 @@ def choose_queue(job_type: str, versions: tuple[TaskVersion, ...], fallback: str
     """
     if len(versions) == 1:
         return _choose_queue_of_app(versions[0].options.queue, versions, fallback)
+    # Two services with the same package name look like two versions. The newer one must not take the other's jobs.
+    running = [version for version in versions if version.state < VersionState.STOPPED]
+    if any(version.options.queue == fallback and version.serves(fallback) for version in running):
+        return fallback
     by_app: dict[str, str] = {}
     for version in _current_versions(versions):
         app = version.options.app

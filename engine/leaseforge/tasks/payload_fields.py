@@ -23,7 +23,7 @@ _KINDS: dict[type, FieldKind] = {
     inspect.LiteralType: "any",
     inspect.AnyType: "any",
 }
-_MODEL_KINDS: dict[str, FieldKind] = {"str": "str", "int": "int", "uuid": "uuid", "float": "any", "literal": "any"}
+_MODEL_KINDS: dict[str, FieldKind] = {"str": "str", "int": "lax_int", "uuid": "uuid", "float": "any", "literal": "any"}
 _MODEL_CONVERSIONS = ("strip_whitespace", "to_lower", "to_upper")
 
 

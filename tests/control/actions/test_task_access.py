@@ -9,6 +9,7 @@ from leaseforge import task
 from leaseforge.core.queries.task_catalog import read_catalog
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.task_options import TaskCatalog, TaskOptions, TaskVersion, VersionState
 from leaseforge.model.validation import new_job
 from leaseforge_api.grpc import queue_pb2 as messages
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub
@@ -135,3 +136,12 @@ async def test_tasks_that_could_run_in_the_queue_decide(store, monkeypatch, work
     catalog = await store.run(read_catalog())
 
     assert catalog.find_required_queue("refund", "mail", lambda queue: queue == "mail") == required
+
+
+@pytest.mark.parametrize(("served", "required"), [({"payments"}, None), ({"payments", "mail"}, "payments")])
+def test_service_that_has_scaled_to_zero_keeps_its_task_unless_another_would_run_it(served, required):
+    running = TaskVersion(TaskOptions(app="shop", queue="payments"), frozenset(served))
+    gone = TaskVersion(TaskOptions(app="crm", queue="mail"), frozenset({"mail"}), VersionState.GONE)
+    catalog = TaskCatalog(versions={"cleanup": (running, gone)})
+
+    assert catalog.find_required_queue("cleanup", "mail", lambda queue: queue == "mail") == required

@@ -130,6 +130,18 @@ def test_request_must_name_the_queue_if_two_applications_have_the_task(client):
         client.enqueue("work")
 
 
+def test_default_keeps_its_jobs_while_a_worker_declares_it(client):
+    """Two services can have the same package name, such as `app`."""
+    first, second = define(), define(queue="mail")
+    client.run(publish(first, age_ms=60_000))
+    client.run(publish(second, worker="w2"))
+
+    while_running = client.enqueue("work")
+    client.run(publish(first, ttl_ms=0))
+
+    assert (while_running.queue, client.enqueue("work").queue) == ("default", "mail")
+
+
 def test_newest_running_version_wins_and_the_last_one_stays(client):
     stable, canary = define(queue="old"), define(queue="new")
     steps = [

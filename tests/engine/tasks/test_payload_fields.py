@@ -107,6 +107,8 @@ def keyed_task(annotation, key):
         (Camel, lambda value: value.customer_id, {"customerId": 7}),
         (Camel, lambda value: value.order.customer, {"customerId": 7, "order": {"customer": "acme"}}),
         (Model, lambda value: value.customer, {}),
+        (Model, lambda value: value.number, {"number": "9007199254740993"}),
+        (Model, lambda value: value.number, {"number": 7.0}),
         (Model, lambda value: value.inner.id, {"inner": {"id": ID.replace("-", "")}}),
     ],
 )

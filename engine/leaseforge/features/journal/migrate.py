@@ -29,18 +29,34 @@ async def migrate(dsn: str) -> list[str]:
     Each migration is one transaction. Several processes may call it at the same time. Raises JournalUnavailable if
     Postgres cannot be reached, refuses a migration, or has the tables of a newer version.
     """
-    applied = []
     async with connect(dsn) as connection:
-        for version, (name, sql) in enumerate(_migrations(), start=1):
-            async with transaction(connection):
-                await connection.execute("SELECT pg_advisory_xact_lock($1)", _LOCK)
-                if await _prepare(connection) < version:
-                    await connection.execute(sql)
-                    recorded = -version if name in _ADDITIVE else version
-                    await connection.execute("INSERT INTO leaseforge.migrations VALUES ($1, $2)", recorded, name)
-                    applied.append(name)
+        applied = await _apply_pending(connection)
         await check_schema(connection)
         await _build_search_index(connection, dsn)
+    return applied
+
+
+async def update_schema(connection: Connection) -> None:
+    """Like `check_schema`, but first applies the pending migrations if all are additive. Builds no index.
+
+    A rolling deploy can stop the last old writer before anyone has run `migrate`.
+    """
+    pending = await _find_pending(connection)
+    if pending and _ADDITIVE.issuperset(pending):
+        await _apply_pending(connection)
+    await check_schema(connection)
+
+
+async def _apply_pending(connection: Connection) -> list[str]:
+    applied = []
+    for version, (name, sql) in enumerate(_migrations(), start=1):
+        async with transaction(connection):
+            await connection.execute("SELECT pg_advisory_xact_lock($1)", _LOCK)
+            if await _prepare(connection) < version:
+                await connection.execute(sql)
+                recorded = -version if name in _ADDITIVE else version
+                await connection.execute("INSERT INTO leaseforge.migrations VALUES ($1, $2)", recorded, name)
+                applied.append(name)
     return applied
 
 

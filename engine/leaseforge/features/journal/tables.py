@@ -145,7 +145,7 @@ async def mark_removed(connection: Connection, queue: str, ids: Sequence[str]) -
     await connection.execute(
         "UPDATE leaseforge.jobs SET"
         " missing_since = now(), updated_at = now(), finished_at = coalesce(finished_at, now()),"
-        " rev = CASE WHEN finished_at IS NULL OR state = 'dead' THEN rev + 1 ELSE rev END,"
+        " rev = CASE WHEN finished_at IS NULL THEN rev + 1 ELSE rev END,"
         " state = $3, tags = '{}', created_by = NULL, error = NULL, record = '', payload = NULL, result = NULL"
         " WHERE queue = $1 AND id = ANY($2::uuid[]) AND missing_since IS NULL",
         queue,

@@ -14,7 +14,7 @@ from leaseforge.core.queries.journal import QueueJournal
 from leaseforge.features.journal.changes import queues_to_copy
 from leaseforge.features.journal.copying import copy_changes
 from leaseforge.features.journal.dead_jobs import forget_trimmed_in_all_queues
-from leaseforge.features.journal.migrate import check_schema
+from leaseforge.features.journal.migrate import update_schema
 from leaseforge.features.journal.postgres import Connection, connect
 from leaseforge.features.journal.reconcile import compare_dead_jobs, compare_queue, sync_setting
 from leaseforge.features.journal.tables import Coverage, Cursor, delete_old_jobs
@@ -78,7 +78,7 @@ async def run_journal(
         writer.heartbeats.beat("journal")
         try:
             async with connect(dsn) as connection:
-                await check_schema(connection)
+                await update_schema(connection)
                 while not stop.is_set():
                     started = time.monotonic()
                     waiting = await writer.copy_all(connection)

@@ -77,6 +77,22 @@ async def test_purged_jobs_do_not_come_back(journal_dsn, store, live_queue, data
     assert await database.fetchval("SELECT payload FROM leaseforge.jobs WHERE id = $1", purged) is None
 
 
+async def test_a_job_that_a_writer_of_1_6_has_erased_does_not_come_back_with_a_backup(
+    journal_dsn, store, live_queue, database
+):
+    die(live_queue)
+    await copy_all(store, journal_dsn)
+    backup = Backup(live_queue.raw)
+    live_queue.add()
+    await copy_all(store, journal_dsn)
+    await database.execute("UPDATE leaseforge.jobs SET state = 'removed', record = '' WHERE state = 'dead'")
+
+    backup.restore()
+    await reconcile(store, journal_dsn)
+
+    assert dead_ids(live_queue) == set()
+
+
 @pytest.mark.parametrize("is_noticed", [False, True])
 async def test_a_job_that_was_deleted_while_the_journal_was_off_does_not_come_back(
     journal_dsn, store, live_queue, database, is_noticed

@@ -7,12 +7,16 @@ import asyncpg
 import pytest
 from msgspec.msgpack import encode
 
-from leaseforge.features.journal.migrate import migrate
+from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.features.journal.migrate import list_pending, migrate
+from leaseforge.features.journal.postgres import connect
 from leaseforge.features.journal.reconcile import reconcile
 from leaseforge.model.errors import JournalUnavailable
 from leaseforge.store.async_store import Store
 from tests.engine.features.journal.conftest import execute
+from tests.engine.features.journal.test_writer import writing
 from tests.releases.add import MIGRATIONS_TABLE
+from tests.support import eventually
 
 MIGRATIONS = ["0001_jobs", "0002_steps", "0003_dead_jobs", "0004_search_fields"]
 
@@ -48,6 +52,36 @@ async def test_old_tables_are_refused_until_they_are_migrated(empty_dsn: str, st
         await reconcile(store, empty_dsn)
 
     assert await migrate(empty_dsn) == MIGRATIONS[1:]
+
+
+async def create_tables_of_1_6(dsn: str) -> None:
+    await execute(dsn, MIGRATIONS_TABLE)
+    for version, name in ((1, "0001_jobs"), (-2, "0002_steps")):
+        await execute(dsn, (files("leaseforge.features.journal") / "migrations" / f"{name}.sql").read_text())
+        await execute(dsn, f"INSERT INTO leaseforge.migrations VALUES ({version}, '{name}')")
+
+
+async def test_a_migration_waits_for_a_running_writer_without_a_deadlock(empty_dsn: str) -> None:
+    await create_tables_of_1_6(empty_dsn)
+
+    async with connect(empty_dsn) as writer:
+        async with writer.transaction():
+            await writer.execute("SELECT FROM leaseforge.cursors FOR UPDATE")
+            migration = asyncio.create_task(migrate(empty_dsn))
+            await eventually(lambda: writer.fetchval("SELECT true FROM pg_locks WHERE NOT granted"))
+            await writer.execute("DELETE FROM leaseforge.jobs")
+
+        assert await migration == MIGRATIONS[2:]
+
+
+async def test_a_writer_updates_the_tables_of_1_6_and_copies(empty_dsn: str, store: Store) -> None:
+    await create_tables_of_1_6(empty_dsn)
+    await store.run(enable_journal(max_entries=1_000_000, when_full="refuse"))
+
+    async with writing(store, empty_dsn), connect(empty_dsn) as connection:
+        await eventually(lambda: connection.fetchval("SELECT true FROM leaseforge.setting"))
+
+    assert await list_pending(empty_dsn) == []
 
 
 async def test_missing_tables_are_explained(empty_dsn: str, store: Store) -> None:

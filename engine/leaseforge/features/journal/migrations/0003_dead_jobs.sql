@@ -1,3 +1,7 @@
+-- Like `coverage`, for the dead jobs. The first comparison with Redis fills `dead_jobs`.
+-- This comes first: a running writer locks `cursors` before `jobs`, and the other order would deadlock.
+ALTER TABLE leaseforge.cursors ADD COLUMN dead_coverage text NOT NULL DEFAULT 'gap';
+
 -- The dead jobs that Redis has. Only these are restored, and they outlast the journal's retention.
 -- Triggers maintain this table and `dead_coverage`, so that both stay right with a writer of 1.6.0.
 CREATE TABLE leaseforge.dead_jobs (
@@ -27,8 +31,15 @@ CREATE TRIGGER track_updated AFTER UPDATE ON leaseforge.jobs FOR EACH ROW
 CREATE TRIGGER track_deleted AFTER DELETE ON leaseforge.jobs FOR EACH ROW
     WHEN (OLD.state = 'dead') EXECUTE FUNCTION leaseforge.track_dead_job();
 
--- Like `coverage`, for the dead jobs. The first comparison with Redis fills `dead_jobs`.
-ALTER TABLE leaseforge.cursors ADD COLUMN dead_coverage text NOT NULL DEFAULT 'gap';
+-- An erased dead job must be newer than its copy in a backup of Redis, or a restore would bring it back.
+CREATE FUNCTION leaseforge.raise_rev() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    NEW.rev = OLD.rev + 1;
+    RETURN NEW;
+END $$;
+
+CREATE TRIGGER raise_rev BEFORE UPDATE ON leaseforge.jobs FOR EACH ROW
+    WHEN (OLD.state = 'dead' AND NEW.state = 'removed' AND NEW.rev = OLD.rev) EXECUTE FUNCTION leaseforge.raise_rev();
 
 CREATE FUNCTION leaseforge.note_gap() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN

@@ -9,10 +9,12 @@ SECRETS = [
     ({"conninfo": "host=db password=hunter2 user=a"}, {"conninfo": "host=db password=[masked value] user=a"}),
     ({"argv": ["dump", "--password", "hunter2", "db"]}, {"argv": ["dump", "--password", "[masked]", "db"]}),
     ({"quota": {"sk_live_" + "hunter2hunter2": 1}}, {"quota": {"[masked value]": 1}}),
+    ({"path": "/cards/378282246310005"}, {"path": "/cards/[masked]"}),
     ({"cards": [4242424242424242, "4242424242424242", 7]}, {"cards": ["[masked value]", "[masked value]", 7]}),
 ]
 HARMLESS = [
     {"order": 4242424242424242, "tweet": "4242424242424242", "card_id": "4242424242424242"},
+    {"file": "backup_20240105120008.sql", "log": "2024010512000008.log", "order": "gid://shopify/Order/5123456789010"},
     {"plan": "Basic subscription", "file": "https://example.com/get?key=reports/2026.csv"},
     {"token_usage": {"total": 5}, "completion_tokens_details": {"audio": 0}, "token_type": "Bearer", "tokenizer": "a"},
     {"argv": ["dump", "--password-file", "/run/pw", "--no-password", "db", "--max-tokens", "400"]},

@@ -144,6 +144,15 @@ async def test_an_operation_and_its_audit_entry_keep_only_the_kind_of_an_error(s
         assert ("SMTPError" in text, ADDRESS in text) == (True, False)
 
 
+@pytest.mark.parametrize(("query", "is_advised"), [("customer:7003", True), ("customer:7003 state:dead", False)])
+async def test_a_failed_deletion_advises_no_query_that_deletes_more(shop, monkeypatch, query, is_advised):
+    monkeypatch.setattr(bulk_runner, "HISTORY_SILENCE_S", 0.0)
+
+    operation = await shop.count("delete", query)
+
+    assert (operation["state"], "state:waiting" in operation["error"]) == ("failed", is_advised)
+
+
 @pytest.mark.parametrize("query", ["queue:line", "state:completed", "customer:7003 state:waiting state:delayed"])
 async def test_clearing_a_queue_leaves_the_history_and_needs_no_postgres(shop, query):
     kept = await shop.forget(7003)

@@ -63,8 +63,8 @@ def _check_lines(lines: Iterable[str], checked: IO[bytes], *, skip_masked: bool)
         try:
             if (job := read_job(text, partial(_warn, warnings, number))) is None:
                 continue
-            if job.is_masked and skip_masked:
-                _report(number, f"skipped: {'the payload' if job.payload_masked else 'a tag'} is masked")
+            if skip_masked and job.is_masked:
+                _report(number, f"skipped: {'the payload' if job.has_masked_payload else 'a tag'} is masked")
                 continue
             import_job(job, created_by=None)
         except BadInput as error:

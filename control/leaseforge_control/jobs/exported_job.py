@@ -60,9 +60,15 @@ class ExportedJob(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults
     cost: float | None = None
 
     @property
+    def has_masked_payload(self) -> bool:
+        """True if the export has masked a secret in the payload, or if the job was stored with a mask."""
+        payload = self.payload_base64 or (b"" if self.payload is UNSET else bytes(self.payload))
+        return self.payload_masked or has_copied_mask(payload)
+
+    @property
     def is_masked(self) -> bool:
-        """True if the export has masked a secret in its payload or in a tag."""
-        return self.payload_masked or any(map(ANY_MASK.search, self.tags))
+        """True if its payload or a tag has a mask in place of a secret."""
+        return self.has_masked_payload or any(map(ANY_MASK.search, self.tags))
 
 
 def export_options(job: Job) -> dict[str, Any]:

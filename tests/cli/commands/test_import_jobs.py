@@ -194,6 +194,22 @@ def test_another_file_is_refused_with_advice(run, content, advice):
     assert advice in run("jobs", "import", "-", stdin=content).err
 
 
+@pytest.mark.parametrize(
+    "stored", [{"payload": {"password": "[masked]"}}, {"payload": b"password=[masked]", "content_type": "text/plain"}]
+)
+async def test_a_job_that_was_stored_with_a_mask_can_be_left_out_of_a_file_with_secrets(run, api, api_store, stored):
+    queue = f"cli.copied.{len(stored)}"
+    jobs = [new_job("echo", queue=queue, **stored), new_job("echo", {"password": "hunter2"}, queue=queue)]
+    api_store.run(enqueue_jobs(jobs))
+    whole = await export(api.redis_url, queue, with_secrets=True)
+
+    assert "--skip-masked" in run("jobs", "import", "-", stdin=whole).err
+    ran = run("jobs", "import", "--skip-masked", "-", stdin=whole)
+
+    assert ran.out == "imported 1 of 1 job\n"
+    assert "skipped: the payload is masked" in ran.err
+
+
 def test_jobs_that_are_left_out_are_named_by_their_lines(run, api_store):
     holder = add(api_store, "cli.import", unique_key="held")
     lines = [

@@ -8,12 +8,14 @@ from leaseforge.core.transitions.queue_actions import configure_queue, pause_que
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk import results
+from leaseforge.features.bulk.model import BulkAction, BulkRequest
 from leaseforge.features.search.find import scan_jobs
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.query import parse_query
 from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Pause
+from leaseforge_console.bulk.views import job_noun
 from tests.api.support import claim_job, claim_next, settle, worker_report
 from tests.console.browsing import words
 from tests.console.bulk.test_operations_pages import _allow_a_slow_machine, prepare, run, text_with, wait_for  # noqa: F401
@@ -217,3 +219,11 @@ async def test_deletion_promises_no_undo_for_jobs_of_the_history(operator, store
     dialog = await operator.text(f"{path}/run")
 
     assert "You can restore 1 of them for 24 hours. 2 jobs are only in the job history." in dialog
+
+
+@pytest.mark.parametrize(
+    ("query", "noun"),
+    [("state:held", "held job"), ("state:waiting", "waiting job"), ("state:scheduled -state:held", "scheduled job")],
+)
+def test_a_dialog_names_the_jobs_as_their_tab_does(query, noun):
+    assert job_noun(BulkRequest(BulkAction.CANCEL, parse_query(query), "anna")) == noun

@@ -352,3 +352,20 @@ async def test_replacement_whose_body_arrives_after_the_end_of_access_is_refused
     listed = (await client.get("/api/tokens?user=*", headers=await log_in(client, "root"))).json()["items"]
     assert answer.status_code == (303 if is_form else 401)
     assert [token["id"] for token in listed if token["kind"] == "service"] == [token_id(ada.service)]
+
+
+@pytest.mark.parametrize("credential", ["access", "personal", "service"])
+@pytest.mark.parametrize("action", ["Disable", "Delete", "Demote"])
+async def test_new_user_whose_body_arrives_after_the_end_of_access_is_refused(servers, store, action, credential):
+    client = servers["new"]
+    await add_ada(store)
+    headers = getattr(await Credentials.of_password(client), credential) | {"Content-Type": "application/json"}
+
+    async def late_body():
+        await change_ada(client, *REQUESTS[action])
+        yield json.dumps({"username": "back", "roles": ["admin"], "password": PASSWORD}).encode()
+
+    answer = await client.post("/api/users", content=late_body(), headers=headers)
+
+    assert answer.status_code in (401, 403)
+    assert "back" not in (await client.get("/api/users", headers=await log_in(client, "root"))).text

@@ -17,6 +17,13 @@ def map_query(_context, query):
     return {name: _with_integers(value) for name, value in query.items()}
 
 
+def _drop_replicated(body):
+    if isinstance(body, dict) and body.get("durability") == "replicated":
+        body["durability"] = "auto"
+    for part in body.values() if isinstance(body, dict) else body if isinstance(body, list) else ():
+        _drop_replicated(part)
+
+
 def _with_integers(value):
     if isinstance(value, list):
         return [_with_integers(item) for item in value]
@@ -25,7 +32,8 @@ def _with_integers(value):
 
 @schemathesis.hook
 def before_call(_context, case, _kwargs):
-    """Shortens a valid `wait`, because no worker ends the job."""
+    """Shortens a valid `wait`, because no worker ends the job. Asks for no replica, because this Redis has none."""
+    _drop_replicated(case.body)
     with suppress(KeyError, TypeError, ValueError):
         if 0 < float(case.query["wait"]) <= 50 and not isinstance(case.query["wait"], bool):
             case.query["wait"] = 0.01

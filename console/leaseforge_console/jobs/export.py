@@ -156,7 +156,7 @@ async def export_jobs(
     return _stream(ctx, sessions, query, format, with_content=payloads, excel=excel)
 
 
-@post("/export/secrets.jsonl", **performs(catalog.JOBS_EXPORT))
+@post("/export/secrets.jsonl", **performs(catalog.SECRETS_EXPORT))
 async def export_secrets(ctx: Ctx, sessions: SessionsDep) -> Response[Any]:
     """Streams a file with unmasked payloads and tags. It is a POST, so that no link can start it."""
     form = await ctx.form()

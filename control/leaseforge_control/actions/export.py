@@ -15,6 +15,8 @@ async def limit_export(
     store: Store, identity: Identity, query: JobQuery, *, with_content: bool, with_secrets: bool
 ) -> JobQuery:
     """Returns the query for the jobs that the caller may export in this form. Raises NotPermitted."""
+    if not identity.can(Permission.JOBS_READ):
+        raise NotPermitted(Permission.JOBS_READ)
     if with_content and not identity.can(Permission.PAYLOADS_READ):
         raise NotPermitted(Permission.PAYLOADS_READ)
     if with_secrets and not identity.can(Permission.PAYLOADS_REVEAL):
@@ -27,8 +29,6 @@ async def prepare_export(
     context: ActionContext, query: JobQuery, *, format: str, with_content: bool, with_secrets: bool = False
 ) -> JobQuery:
     """Checks and audits an export, and returns the query to run. Raises NotPermitted, QueueNotFound."""
-    if with_secrets:
-        context.note(unmasked=True)
     store, identity = context.store, context.identity
     query = await limit_export(store, identity, query, with_content=with_content, with_secrets=with_secrets)
     if with_content:

@@ -65,7 +65,7 @@ TABLE = [
     Row(
         "jobs.export", "jobs:read", "", "GET /console/export/jobs.csv,GET /console/export/jobs.jsonl", like="/jobs/new"
     ),
-    Row("jobs.export", "jobs:read", "/export/secrets.jsonl", queue="ready"),
+    Row("jobs.reveal", "payloads:reveal", "/export/secrets.jsonl", queue="ready"),
     Row("job.retry", "jobs:write", f"{JOB}/retry {JOB}/edit/retry", "POST /api/jobs/*/retry"),
     Row("job.edit", "jobs:write", f"{JOB}/edit/run", "POST /api/jobs/*/edit", {"payload": {"mended": True}}),
     Row("job.requeue", "jobs:write", f"{JOB}/requeue", "POST /api/jobs/*/requeue"),

@@ -14,6 +14,7 @@ from tests.support.docs import ROOT
 
 MIRROR = "http://127.0.0.1:1/simple"
 NOT_COLLECTED = (
+    "bench/features/apps/",
     "bench/peers/apps/",
     "bench/peers/programs/",
     "tests/api/openapi/hooks.py",

@@ -89,13 +89,14 @@ def test_the_http_example_enqueues_reads_and_pauses(api_server, tmp_path: Path) 
     with api_server.process.client(api_server.admin) as http:
         token = http.post("/api/tokens", json={"name": "readme", "role": "operator"}).json()["token"]
     command = ["sh", "-euc", script.replace("http://127.0.0.1:8080", api_server.process.url)]
-
-    output = subprocess.check_output(command, env={"PATH": os.environ["PATH"], "TOKEN": token}, text=True, timeout=60)
-
-    job, paused, resumed = map(json.loads, output.splitlines())
-    assert (job["queue"], paused["name"], paused["paused"], resumed["paused"]) == ("mail", "mail", True, False)
+    environment = {"PATH": os.environ["PATH"], "TOKEN": token}
     welcome = runpy.run_path(str(tmp_path / "mail.py"))["welcome"]
+
     with Worker([welcome], redis_url=api_server.redis_url), Client(api_server.redis_url) as client:
+        output = subprocess.check_output(command, env=environment, text=True, timeout=60)
+
+        job, paused, resumed = map(json.loads, output.splitlines())
+        assert (job["queue"], paused["name"], paused["paused"], resumed["paused"]) == ("mail", "mail", True, False)
         assert client.result(job["id"], timeout=60) == "sent to ada@example.com"
 
 

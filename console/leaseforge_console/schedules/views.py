@@ -34,7 +34,7 @@ class ScheduleView:
     info: ScheduleInfo
     has_workers: bool = False
     worker_advice: str = ""
-    """What to do if it is late."""
+    """Advice for a late schedule."""
 
     @property
     def is_orphaned(self) -> bool:
@@ -133,7 +133,7 @@ class DeleteDialog:
 
     @property
     def back(self) -> str:
-        """Where Cancel leads. An unreadable schedule has no page."""
+        """The address of Cancel. An unreadable schedule has no page."""
         return "/schedules" if self.seen == UNREADABLE else f"{_base_path(self.name)}?queue={quote(self.queue)}"
 
 

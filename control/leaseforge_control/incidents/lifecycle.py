@@ -81,7 +81,7 @@ def _realert_if_due(before: IncidentRecord, record: IncidentRecord, now: datetim
     if has_returned or has_new_event:
         record = replace(record, due_reason="It has returned." if has_returned else "It has happened again.")
     delay = REPEAT_DELAYS[min(record.repeats, len(REPEAT_DELAYS) - 1)]
-    # A new event after a recovery is no flapping. For example, someone has dismissed the first lost worker.
+    # A new event after a recovery is not flapping. For example, someone has dismissed the first lost worker.
     is_throttled = not (has_returned and has_new_event) and now - (record.realerted_at or record.opened_at) < delay
     if record.due_reason and not is_throttled:
         return realert(replace(record, repeats=record.repeats + 1), record.due_reason, now)

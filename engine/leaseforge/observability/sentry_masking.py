@@ -12,7 +12,7 @@ _TEXT_FIELDS = ("logentry", "message", "breadcrumbs", "extra")
 _OWN_PACKAGES = ("leaseforge", "leaseforge_worker")
 _MAX_DEPTH = 10
 _MIN_SECRET_LENGTH = 6
-"""A shorter value would also be found in text that is no secret."""
+"""A shorter value would also be found in harmless text."""
 
 
 def mask_event(event: dict[str, Any], _hint: object, payload: bytes = b"") -> dict[str, Any]:

@@ -35,7 +35,7 @@ class ReplicationInfo:
     offset: int = 0
     replicas: tuple[Replica, ...] = ()
     has_minimum: bool = False
-    """Whether min-replicas-to-write is set."""
+    """True if min-replicas-to-write is set."""
     is_replica: bool = False
 
     @classmethod
@@ -67,7 +67,7 @@ def _parse_replica(line: str) -> Replica:
 
 
 class Replicas:
-    """What a store knows about the replicas of one primary. A write waits for `count` of them.
+    """The known state of the replicas of one primary. A write waits for `count` of them.
 
     That is one replica. With `waits_for_all` it is each, because SENTINEL FAILOVER promotes one replica while the
     others still confirm the writes of the former primary. For the same reason, INFO alone never lowers the count.

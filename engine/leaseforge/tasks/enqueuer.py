@@ -18,7 +18,7 @@ def load_default() -> ModuleType:
 
 
 def _note_inherited_transactions() -> None:
-    """It stands here because a program can fork before its first `enqueue` loads the other modules."""
+    """Defined here, because a program can fork before its first `enqueue` loads the other modules."""
     if "django.db" in sys.modules:
         import_module("leaseforge.tasks.django_connections").note_inherited_transactions()
 

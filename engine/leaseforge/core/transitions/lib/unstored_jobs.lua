@@ -1,4 +1,4 @@
--- Handles the jobs that `enqueue` did not store, where nobody else would: follow-ups and members of batches.
+-- Handles the jobs that `enqueue` refused and whose caller gets no error: follow-ups and members of batches.
 --
 -- In place of a duplicate member, the job that it duplicates joins the batch. A refused job is stored as a dead job.
 -- uses queue, enqueue

@@ -100,7 +100,7 @@ def is_overdue(old: Any, new: Any) -> bool:
         return False
     if old is None:
         return bool(re.fullmatch(r"No worker runs this queue, and (1 job is|\d+ jobs are) overdue", new["text"]))
-    return old["cause"] == "key_paused"
+    return (old["cause"], new["text"]) == ("key_paused", "No worker runs this queue")
 
 
 def is_moved_time(old: Any, new: Any, shift: timedelta) -> bool:

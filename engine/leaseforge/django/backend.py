@@ -15,7 +15,7 @@ from leaseforge.client.pending_jobs import PendingJob, check_order
 from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times
 from leaseforge.django.adapter import adapt, new_result, task_job
 from leaseforge.django.aliases import check_options, client_for
-from leaseforge.django.compat import BaseTaskBackend, Task, TaskResultDoesNotExist, normalize_json, signals
+from leaseforge.django.compat import BaseTaskBackend, Task, TaskResultDoesNotExist, signals
 from leaseforge.django.results import DjangoTask, JobResult, Payload, to_django_time, to_result
 from leaseforge.django.transactions import find_transaction
 from leaseforge.model.errors import JobNotFound
@@ -54,9 +54,10 @@ class Backend(BaseTaskBackend):
         Inside a transaction, `enqueued_at` is None until the commit stores the job.
         """
         self.validate_task(task)
-        payload = Payload(normalize_json(args), normalize_json(kwargs), self.alias)
-        job = adapt(task).create_job(task, payload, self.options)
-        result = new_result(task, job.id, payload)
+        # The result comes first, because it converts the arguments to JSON values. That is slow for large ones.
+        result = new_result(task, "", Payload(args, kwargs, self.alias))
+        job = adapt(task).create_job(task, Payload(result.args, result.kwargs, self.alias), self.options)
+        object.__setattr__(result, "id", job.id)
         eager = eager_mode.find_client(self.options.get("eager"), self.options.get("eager_copies_variables"))
         transaction = find_transaction(self.options)
         if transaction is None:

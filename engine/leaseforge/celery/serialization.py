@@ -67,11 +67,11 @@ def to_json(value: Any, types: list[list[Any]], path: tuple[Any, ...] = ()) -> A
     """Returns a value with JSON types only, and adds those that became text to `types`. Raises EncodeError."""
     if type(value) in PLAIN_TYPES:
         return value
-    if isinstance(value, str | int) or (isinstance(value, float) and math.isfinite(value)):
-        return to_plain(value)
     if isinstance(value, dict):
-        items = ((_to_key(key), item) for key, item in value.items())
-        return {key: to_json(item, types, (*path, key)) for key, item in items}
+        items = ((key if type(key) is str else _to_key(key), item) for key, item in value.items())
+        return {key: item if type(item) in PLAIN_TYPES else to_json(item, types, (*path, key)) for key, item in items}
+    if (isinstance(value, float) and math.isfinite(value)) or isinstance(value, str | int):
+        return to_plain(value)
     if isinstance(value, list | tuple):
         return [to_json(item, types, (*path, index)) for index, item in enumerate(value)]
     for name, (cls, to_text, _) in _TEXT_TYPES.items():

@@ -41,6 +41,8 @@ _ITEMS = msgspec.json.Decoder(_Items)
 
 def match_children(children: Sequence[Child], jobs: Sequence[NewJob], code: str) -> Sequence[Child | None]:
     """Returns the child of each job, or None. `code` is the digest of the parent's module."""
+    if len(children) == len(jobs) == 1 and not children[0].items:  # the name identifies the job of `call`
+        return children
     matches = match_equal_jobs(children, jobs)
     if all(matches) or not children:
         return matches
@@ -51,7 +53,7 @@ def match_children(children: Sequence[Child], jobs: Sequence[NewJob], code: str)
         digests = _digest_items(jobs, [_read_payload(job) for job in jobs], items.fields)
         by_item = _match_digests(unused, [digest for digest, match in zip(digests, matches, strict=True) if not match])
         matches = [match or next(by_item) for match in matches]
-    # The name identifies the job of `call`, which has no items. Neither have the children of 1.6.0.
+    # The children of 1.6.0 have no items.
     is_rewritten = items is None or items.code != code
     return children if is_rewritten and not any(matches) and len(children) == len(jobs) else matches
 

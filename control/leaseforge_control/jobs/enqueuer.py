@@ -90,7 +90,10 @@ class Enqueuer:
     async def inherit_options(self, job: NewJob) -> NewJob:
         """Returns the job with the options of its task. Raises BadInput or an error of Redis."""
         catalog = self.find_catalog()
-        return (catalog and inherit_at_once(job, catalog)) or await self._options.inherit(job)
+        # A job of a known type need not wait behind those that read the catalog.
+        if catalog and job.type in catalog.versions and (completed := inherit_at_once(job, self._store, catalog)):
+            return completed
+        return await self._options.inherit(job)
 
     async def enqueue(self, job: NewJob) -> Accepted:
         """Stores one validated job and logs it. With `Durability.JOURNAL`, returns when Postgres has it, too.

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
-from leaseforge.core.transitions.inheritance import inherit_each
+from leaseforge.core.transitions.inheritance import inherit_at_once, inherit_each
 from leaseforge.model.errors import BadInput, LeaseforgeError
 from leaseforge.model.jobs import NewJob
 from leaseforge.model.task_options import TaskCatalog
@@ -33,7 +33,9 @@ class OptionBatcher:
             await asyncio.sleep(0)
 
     async def inherit(self, job: NewJob) -> NewJob:
-        """Returns the job with the options of its task. Raises BadInput or an error of Redis."""
+        """Returns the checked job with the options of its task. Raises BadInput or an error of Redis."""
+        if not self.callers and (completed := inherit_at_once(job, self._store, self._find_catalog())):
+            return completed
         caller = object()
         self._waiting[caller] = job
         self.callers += 1

@@ -15,7 +15,7 @@ from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.core.queries.queues import QueueInfo, get_queue, list_queues
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.inheritance import inherit_options
+from leaseforge.core.transitions.inheritance import inherit_at_once, inherit_options
 from leaseforge.core.transitions.mark_error_known import mark_error_known
 from leaseforge.core.transitions.queue_actions import resume_queue
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation
@@ -91,7 +91,7 @@ class Client:
         """
         job = build_job(task, payload, options)
         if job.inherits:
-            [job] = self.store.run(inherit_options([job]))
+            job = inherit_at_once(job, self.store) or self.store.run(inherit_options([job]))[0]
         if job.ordered:
             check_order(job)
         return plans.job_ref(job, self.store.run(enqueue_job(job)))

@@ -11,7 +11,7 @@ from uuid import UUID
 import msgspec
 
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.job_request import NewJob
+from leaseforge.model.job_request import NewJob, copy_job
 from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge.model.validation import check_job, name_problems
 
@@ -201,7 +201,13 @@ def apply_options(
         if task.key or task.key_limit or task.ordered or task.unique or task.debounce_ms or task.cost is not None:
             values |= _inherit_computed_options(job, task, compute)
     as_sent = {name: sent for name, value in values.items() if (sent := getattr(job, name)) != value}
-    return check_job(replace(job, **values, inherits=frozenset(), as_sent=as_sent)) if as_sent else job
+    if not as_sent:
+        return job
+    completed = copy_job(job)
+    for name in as_sent:
+        setattr(completed, name, values[name])
+    completed.inherits, completed.as_sent = frozenset(), as_sent
+    return check_job(completed)
 
 
 def _inherit_plain_options(job: NewJob, task: TaskOptions) -> dict[str, Any]:

@@ -11,6 +11,7 @@ import msgspec
 from leaseforge.model.errors import ScriptFault
 from leaseforge.model.keys import SYSTEM
 from leaseforge.model.task_options import TaskCatalog, TaskOptions, TaskVersion, VersionState
+from leaseforge.store.base_store import BaseStore
 from leaseforge.store.call import Call, Plan, fixed_key, read_key_call, script_call
 
 REUSE_S = 1.0
@@ -65,6 +66,20 @@ def read_catalog(job_types: Collection[str] = (), copy: TaskCatalog | None = Non
     if all(job_type in catalog.versions for job_type in job_types):
         return catalog
     return (yield from read_recent_catalog(SHORT_REUSE_S))
+
+
+def find_cached_catalog(store: BaseStore, job_type: str, copy: TaskCatalog | None = None) -> TaskCatalog | None:
+    """Returns the result of `read_catalog` for one job type, or None if that needs Redis."""
+    catalog = copy or _find_recent_catalog(store, REUSE_S)
+    if catalog is None or job_type in catalog.versions:
+        return catalog
+    return _find_recent_catalog(store, SHORT_REUSE_S)
+
+
+def _find_recent_catalog(store: BaseStore, reuse_s: float) -> TaskCatalog | None:
+    if (revision := store.find_registration(_revision_call(reuse_s))) is None:
+        return None
+    return _catalogs.get(revision.result) if revision.result else _NO_TASKS
 
 
 def read_recent_catalog(reuse_s: float) -> Plan[TaskCatalog]:

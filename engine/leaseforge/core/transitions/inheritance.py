@@ -5,12 +5,13 @@ also if a deploy has moved the task since.
 """
 
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from itertools import chain
 from typing import Any
 
 import msgspec
 
-from leaseforge.core.queries.task_catalog import read_catalog
+from leaseforge.core.queries.task_catalog import find_cached_catalog, read_catalog
 from leaseforge.core.transitions.idempotency import idempotency_fields, key_digest
 from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import NewJob
@@ -25,12 +26,15 @@ from leaseforge.model.task_options import (
     has_open_queue,
 )
 from leaseforge.model.validation import check_job
+from leaseforge.store.base_store import BaseStore
 from leaseforge.store.call import Call, Pipeline, Plan, ReplicaWait, replicated, script_call
 
 PIN_MS = 60_000
 """A pin leads repeats to the queue of the first request, until that queue has surely stored the job."""
 BATCH_PIN_MS = 86_400_000
 """The members of a batch have no keys by which their queue could be found."""
+
+_choose_queue = lru_cache(maxsize=1024)(choose_queue)
 
 
 def inherit_options(jobs: Sequence[NewJob], batch: str = "") -> Plan[list[NewJob]]:
@@ -59,7 +63,7 @@ def inherit_each(
     for position, job in list(by_name.items()):
         try:
             if has_open_queue(job):
-                queues[position] = choose_queue(job.type, catalog.versions.get(job.type, ()))
+                queues[position] = _choose_queue(job.type, catalog.versions.get(job.type, ()))
         except BadInput as error:
             results[position] = error
             del by_name[position]
@@ -76,12 +80,13 @@ def inherit_each(
     return results
 
 
-def inherit_at_once(job: NewJob, catalog: TaskCatalog) -> NewJob | None:
-    """Does the same for one job, or returns None if that needs Redis. Raises BadInput."""
-    versions, is_open = catalog.versions.get(job.type), has_open_queue(job)
-    if versions is None or (is_open and _needs_pin(job, catalog)):
+def inherit_at_once(job: NewJob, store: BaseStore, catalog: TaskCatalog | None = None) -> NewJob | None:
+    """Does the same for one checked job by name, or returns None if that needs Redis. Raises BadInput."""
+    catalog, is_open = find_cached_catalog(store, job.type, catalog), has_open_queue(job)
+    if catalog is None or (is_open and _needs_pin(job, catalog)):
         return None
-    queue = choose_queue(job.type, versions) if is_open else job.queue
+    versions = catalog.versions.get(job.type, ())
+    queue = _choose_queue(job.type, versions) if is_open else job.queue
     return apply_options(job, find_options(versions, queue), queue)
 
 

@@ -17,10 +17,11 @@ local function answer_reused_id(id, job_type, payload, token)
 end
 
 -- Takes the replaced job out of its set and its error group.
+-- `leave_state` would add the code of all resources to the script, and so slow down every job with an option.
 local function leave_ended_state(id)
   local state, group = unpack(redis.call('HMGET', record_key(id), 'state', 'fp'))
   if state ~= 'deleted' then
-    leave_state({ id = id, state = state, fp = group }, 'deleted')
+    leave_set({ id = id, state = state, fp = group })
     count('deleted')
   end
 end

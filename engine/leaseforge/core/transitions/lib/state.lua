@@ -33,8 +33,8 @@ local function update_job(job, fields)
   changed(job.id)
 end
 
--- Takes a job out of its set and its error group, and frees its resources. `to` is the next state, or `moved`.
-local function leave_state(job, to)
+-- Takes a job out of its set and its error group.
+local function leave_set(job)
   local id, from = job.id, job.state
   if STATES[from] then
     redis.call('ZREM', PREFIX .. from, from == 'ready' and ready_member(job.seq, id) or id)
@@ -44,8 +44,13 @@ local function leave_state(job, to)
   elseif from == 'completed' then
     persist_job(id)
   end
-  if job.holds and not ENDED[from] then
-    free_resources(id, to)
+end
+
+-- Does the same, and frees the job's resources. `to` is the next state, or `moved`.
+local function leave_state(job, to)
+  leave_set(job)
+  if job.holds and not ENDED[job.state] then
+    free_resources(job.id, to)
   end
 end
 

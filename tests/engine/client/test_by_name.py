@@ -242,6 +242,20 @@ def test_caller_who_does_not_know_a_new_task_yet_finds_its_job(client, monkeypat
     assert (repeat.id, repeat.queue, repeat.created) == (first.id, "new", False)
 
 
+def test_cached_catalog_serves_known_tasks_and_hides_no_new_one(client, monkeypatch):
+    monkeypatch.setattr(task_catalog, "REUSE_S", 60)
+    client.run(publish(define(queue="mail", key=by_account, priority=5)))
+    client.enqueue("work", {"account": "ada"})
+    client.run(publish(define("other", app="reports", queue="reports"), worker="w2"))
+    job = named_job("work", {"account": "bob"})
+
+    known, new = client.job(client.enqueue(job)), client.enqueue("other")
+
+    assert (known.queue, known.key, known.priority) == ("mail", "bob", 5)
+    assert (job.queue, job.key, job.priority) == ("default", None, 0)
+    assert new.queue == "reports"
+
+
 def test_one_key_serves_tasks_of_different_queues(client):
     client.run(publish(define(), define("mail", queue="mail")))
 

@@ -279,6 +279,13 @@ class _LibraryHandler(logging.Handler):
         self._thresholds = thresholds
         self._processors = processors
 
+    def handle(self, record: logging.LogRecord) -> bool:
+        """Applies the filters and logs the record. It takes no lock, because the output keeps lines apart."""
+        kept: object = self.filter(record)  # from Python 3.12 on, a filter can return another record
+        if kept:
+            self.emit(kept if isinstance(kept, logging.LogRecord) else record)
+        return bool(kept)
+
     def emit(self, record: logging.LogRecord) -> None:
         """Logs a record, unless it is below the level of its logger."""
         if record.levelno < self._thresholds.of(record.name) or record.name == DEAD_JOBS_LOGGER:

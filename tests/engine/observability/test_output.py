@@ -92,6 +92,51 @@ def test_a_slow_reader_loses_nothing(run: Run) -> None:
     assert [json.loads(line)["number"] for line in received.splitlines()] == [*range(300), 0, 1]
 
 
+LOG_IN_THREADS = """
+for size in (10, 10, 1000, 1000, 100_000):
+    threading.Thread(target=log_many, args=(min(500, 2_000_000 // size), size)).start()
+"""
+
+
+def test_long_and_short_lines_of_several_threads_do_not_mix_in_a_full_pipe(run: Run) -> None:
+    child = run(LOG_IN_THREADS)
+
+    received = b"".join(iter(lambda: os.read(child.stdout.fileno(), 500), b""))
+
+    assert [json.loads(line)["event"] for line in received.splitlines()] == ["line"] * 2020
+
+
+def test_lines_of_several_threads_do_not_mix_in_a_file(tmp_path) -> None:
+    with (tmp_path / "log").open("w") as file:
+        subprocess.run([sys.executable, "-c", START + LOG_IN_THREADS], stdout=file, check=True)
+
+    assert [json.loads(line)["event"] for line in (tmp_path / "log").read_text().splitlines()] == ["line"] * 2020
+
+
+@pytest.mark.linux
+@pytest.mark.parametrize("run", ["conda's Python"], indirect=True)
+def test_a_long_line_waits_for_a_short_one_that_is_under_way(run: Run) -> None:
+    child = run("""
+        import time
+        log_many(1)
+        write, is_under_way = os.write, threading.Event()
+
+        def write_late(*arguments):
+            os.write = write
+            is_under_way.set()
+            time.sleep(0.2)
+            return write(*arguments)
+
+        os.write, output._WAITS_FOR_WRITERS = write_late, 60_000
+        threading.Thread(target=log.info, args=("short",)).start()
+        is_under_way.wait()
+        log.info("long", text="x " * 5000)
+    """)
+
+    events = [json.loads(line)["event"] for line in child.communicate(timeout=30)[0].splitlines()]
+    assert events == ["line", "short", "long"]
+
+
 @pytest.mark.linux
 @pytest.mark.parametrize("system", ["this system", "older Linux", "conda's Python"])
 def test_a_slow_reader_of_a_socket_counts_as_progress(system: str) -> None:

@@ -70,6 +70,14 @@ def run_jobs(redis_url: str) -> None:
     worker(redis_url).run_until_idle(skip_delays=True)
 
 
+def test_task_may_put_other_types_into_its_arguments(tasks: Any, redis_url: str, statuses: list[str]) -> None:
+    result = tasks.parse_total.enqueue({"total": "7"})
+    run_jobs(redis_url)
+    result.refresh()
+
+    assert (result.return_value, statuses) == ("7.00", ["READY", "RUNNING", "SUCCESSFUL"])
+
+
 @pytest.mark.parametrize("name", ["add", "add_async"])
 def test_result_has_the_return_value_after_a_refresh(tasks: Any, redis_url: str, name: str) -> None:
     result = getattr(tasks, name).enqueue(1, b=2)

@@ -39,6 +39,12 @@ def fail_once(context: TaskContext) -> str:
 
 
 @task()
+def parse_total(order: dict[str, Any]) -> str:
+    order["total"] = Decimal(order["total"])
+    return f"{order['total']:.2f}"
+
+
+@task()
 def return_too_much() -> str:
     return "x" * 300_000
 

@@ -113,6 +113,29 @@ def test_lines_of_several_threads_do_not_mix_in_a_file(tmp_path) -> None:
     assert [json.loads(line)["event"] for line in (tmp_path / "log").read_text().splitlines()] == ["line"] * 2020
 
 
+FILL_THE_DISK = """
+import resource
+limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+resource.setrlimit(resource.RLIMIT_FSIZE, (1500, limits[1]))
+log_many(3)
+resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+log_many(1)
+"""
+
+
+@pytest.mark.parametrize(
+    ("code", "encoding"),
+    [(FILL_THE_DISK, "utf-8"), ("log_many(3); log_many(1)", "utf-8-sig")],
+    ids=["a disk that is full for a moment", "a byte order mark"],
+)
+def test_a_file_gets_whole_lines(tmp_path, code: str, encoding: str) -> None:
+    env = os.environ | {"PYTHONUNBUFFERED": "", "PYTHONIOENCODING": encoding}
+    with (tmp_path / "log").open("w") as file:
+        subprocess.run([sys.executable, "-c", START + code], stdout=file, env=env, check=True)
+
+    assert [json.loads(line)["number"] for line in (tmp_path / "log").read_text(encoding).splitlines()] == [0, 1, 2, 0]
+
+
 @pytest.mark.linux
 @pytest.mark.parametrize("run", ["conda's Python"], indirect=True)
 def test_a_long_line_waits_for_a_short_one_that_is_under_way(run: Run) -> None:

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from typing import TypeVar
 from urllib.parse import urlsplit
 
+from leaseforge.common.config import EngineSettings, host_and_port, read_settings, seconds, setting
+from leaseforge.common.typed_text import split_list
 from leaseforge.features.journal.settings import JournalSettings
-from leaseforge.model.config import EngineSettings, host_and_port, read_settings, seconds, setting
 from leaseforge.model.errors import FieldProblem, SettingsError
-from leaseforge.model.typed_text import split_list
 from leaseforge.observability.settings import ProcessSettings
 from leaseforge_auth.oidc.settings import OidcSettings
 from leaseforge_auth.settings import AuthSettings

@@ -2,9 +2,9 @@
 
 from enum import IntEnum
 
+from leaseforge.common.packages import install_command
 from leaseforge.features.embedded.binary import EmbeddedServerError
 from leaseforge.model.errors import JournalUnavailable, LeaseforgeError, SettingsError, StoreError, StoreUnsuitable
-from leaseforge.model.packages import install_command
 
 
 class ExitCode(IntEnum):

@@ -10,8 +10,8 @@ from typing import Any, NoReturn, cast
 
 import click
 
+from leaseforge.common.setting_names import warn_of_misspelled_settings
 from leaseforge.model.hints import similar_name
-from leaseforge.model.setting_names import warn_of_misspelled_settings
 from leaseforge_cli.exit_codes import ExitCode, explain
 
 # heading -> name -> (module:function, help text), in the order of `--help`. Listed here so that a command imports only

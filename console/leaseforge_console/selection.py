@@ -6,9 +6,9 @@ from dataclasses import replace
 from datetime import datetime
 from typing import TypeVar
 
+from leaseforge.common.times import parse_local_time
 from leaseforge.core.transitions.queue_actions import check_pause_end
 from leaseforge.model.schedule import to_unix_ms
-from leaseforge.model.times import parse_local_time
 from leaseforge_auth.audit.action import action_of
 from leaseforge_console import htmx
 from leaseforge_console.context import RequestContext

@@ -6,8 +6,8 @@ from typing import Any
 
 import msgspec
 
+from leaseforge.common.redaction import MASK
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.redaction import MASK
 from leaseforge_control.exact_json import decode_exactly
 from leaseforge_control.masking import ANY_MASK, is_copied_mask, item_name, masked_json, shown
 

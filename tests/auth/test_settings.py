@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.model.config import read_settings
+from leaseforge.common.config import read_settings
 from leaseforge.model.errors import SettingsError
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.settings import AuthSettings

@@ -8,8 +8,8 @@ import sys
 import pytest
 
 from leaseforge import Client
+from leaseforge.common.setting_names import warn_of_misspelled_settings
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge.model.setting_names import warn_of_misspelled_settings
 from leaseforge_cli.commands import worker
 from leaseforge_cli.exit_codes import ExitCode
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from leaseforge.common.packages import install_command
 from leaseforge.features.embedded.binary import EmbeddedServerError
 from leaseforge.model.errors import FieldProblem, SettingsError, StoreUnavailable, StoreUnsuitable
-from leaseforge.model.packages import install_command
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 from leaseforge_cli.main import COMMANDS, leaseforge, main
 from tests.support.leaseforge_processes import LEASEFORGE

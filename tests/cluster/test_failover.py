@@ -14,13 +14,13 @@ import httpx
 import pytest
 import redis
 
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
-from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.model.validation import new_job
 from leaseforge.store import replicas
 from leaseforge.store.async_store import connect

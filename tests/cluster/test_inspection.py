@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.model.errors import StoreUnsuitable
-from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.checks.inspection import check_at_start, inspect_store
 from leaseforge.store.checks.probe import scratch_queues

@@ -9,8 +9,8 @@ from urllib.parse import quote
 import pytest
 
 from leaseforge import AsyncClient, Client
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.async_store import connect
 from leaseforge.store.connections import BLOCKING, open_client
 from leaseforge.store.server_check import layout_call

@@ -5,9 +5,9 @@ import json
 
 import pytest
 
+from leaseforge.common.redaction import MASK
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.features.schedules.actions import get_schedule
-from leaseforge.model.redaction import MASK
 from leaseforge.model.steps import StepKind
 from tests.api.support import claim_next
 from tests.console.conftest import PASSWORD

@@ -5,7 +5,7 @@ from decimal import Decimal
 
 import pytest
 
-from leaseforge.model.redaction import MASK, is_secret
+from leaseforge.common.redaction import MASK, is_secret
 from leaseforge_console.job_detail.downloads import as_file
 from leaseforge_console.job_detail.json_text import compact, find_json_error, pretty, restored, with_markers
 from leaseforge_console.json_tokens import tokens

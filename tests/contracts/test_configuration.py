@@ -17,8 +17,8 @@ import leaseforge_cli
 import leaseforge_console
 import leaseforge_control
 import leaseforge_worker
-from leaseforge.model.config import Setting, declared_settings
-from leaseforge.model.setting_names import PREFIX, SETTINGS, is_unknown_setting
+from leaseforge.common.config import Setting, declared_settings
+from leaseforge.common.setting_names import PREFIX, SETTINGS, is_unknown_setting
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_worker.queue_order import QueueSelection
 
@@ -33,7 +33,7 @@ PACKAGES = (
     leaseforge_worker,
 )
 READERS = {
-    "leaseforge.model.config": "server",
+    "leaseforge.common.config": "server",
     "EagerSettings": "application",
     "leaseforge.features.journal.settings": "server, journal",
     "leaseforge.observability.settings": "server, worker, gateway, journal",
@@ -159,7 +159,7 @@ def test_the_check_for_misspelled_names_knows_every_setting() -> None:
     declared = {name: found[0].setting for name, found in declarations().items() if name.startswith(PREFIX)}
     files = {f"{name}_FILE" for name, setting in declared.items() if setting.secret}
 
-    assert {PREFIX + name for name in SETTINGS} == declared.keys() | files, "update leaseforge/model/setting_names.py"
+    assert {PREFIX + name for name in SETTINGS} == declared.keys() | files, "update leaseforge/common/setting_names.py"
 
 
 def test_no_variable_of_a_shipped_file_looks_misspelled() -> None:

@@ -7,9 +7,9 @@ from contextlib import nullcontext
 import msgspec
 import pytest
 
+from leaseforge.common.redaction import MASK, is_secret
 from leaseforge.features.search.payloads import Payload
 from leaseforge.model.errors import BadInput
-from leaseforge.model.redaction import MASK, is_secret
 from leaseforge_control.copied_masks import check_no_copied_mask, has_copied_mask
 from leaseforge_control.jobs.arguments import find_words
 from leaseforge_control.jobs.exported_job import ExportedJob, import_job

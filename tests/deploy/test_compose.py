@@ -17,8 +17,8 @@ import yaml
 from click.testing import CliRunner
 
 from leaseforge.celery.pool import DRAIN_S as CELERY_DRAIN_S
+from leaseforge.common.config import Setting, declared_settings, read_settings
 from leaseforge.features.journal.settings import JournalSettings
-from leaseforge.model.config import Setting, declared_settings, read_settings
 from leaseforge.observability.tracing_settings import TracingSettings
 from leaseforge_api.grpc.settings import GatewaySettings
 from leaseforge_api.settings import HttpSettings, ServerSettings

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import leaseforge_worker.worker as worker_module
-from leaseforge.model.redis_url import parse_redis_url
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call, Pause, Pipeline, Plan, PlanItem
 from leaseforge.store.sync_store import SyncStore

@@ -7,7 +7,7 @@ from fractions import Fraction
 from math import floor
 from typing import Any, Protocol
 
-from leaseforge.model.text import truncate
+from leaseforge.common.text import truncate
 from tests.model.clockwork import GRID_MS
 from tests.model.pictures import COARSE, ENDED, STATES, JobPicture, QueuePicture
 

@@ -8,8 +8,8 @@ from functools import cache
 
 import hiredis
 
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.model.keys import queue_key
-from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.call import Call, Pipeline, take_wake_tokens_call
 from leaseforge.store.connection_limit import ConnectionLimit
 from leaseforge_worker.worker import CONNECTIONS

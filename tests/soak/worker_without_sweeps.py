@@ -9,7 +9,7 @@ import sys
 from unittest.mock import patch
 
 from leaseforge import Context, task
-from leaseforge.model.config import read_settings
+from leaseforge.common.config import read_settings
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.loops.sweeper import QueueSweeper
 from leaseforge_worker.main import run_worker

@@ -4,7 +4,7 @@ from typing import Any
 
 import redis
 
-from leaseforge.model.redis_url import parse_redis_url
+from leaseforge.common.redis_url import parse_redis_url
 
 
 class _WholeCluster(redis.RedisCluster):

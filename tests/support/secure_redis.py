@@ -16,7 +16,7 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from leaseforge.model.redis_url import RedisUrl, parse_redis_url
+from leaseforge.common.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store import async_store, connections, sync_store
 from tests.support.ports import free_port
 

@@ -5,10 +5,10 @@ import itertools
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.core.transitions.worker import ExchangeResult
 from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import JobState, Options, ResultCode
-from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.call import Call
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs

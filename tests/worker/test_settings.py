@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.model.config import read_settings
+from leaseforge.common.config import read_settings
 from leaseforge.model.errors import SettingsError
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge_worker.queue_order import QueueSelection

@@ -26,7 +26,7 @@ from leaseforge import (
 )
 from leaseforge.client.default import redirect_to
 from leaseforge.core.queries.search_fields import publish_search_fields
-from leaseforge.model import carried, limits, mistakes
+from leaseforge.model import carried, limits
 from leaseforge.tasks.registry import Registry
 from leaseforge.testing import EagerClient, run_task
 from leaseforge_worker.jobs.job import Stop
@@ -36,7 +36,7 @@ from tests.worker.workers import a_worker
 
 @pytest.fixture(autouse=True)
 def _forget_warnings(monkeypatch):
-    monkeypatch.setattr(mistakes, "_logged", set())
+    monkeypatch.setattr("leaseforge.common.warn._logged", set())
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass, replace
 from datetime import timedelta
 
-from leaseforge.model.config import boolean, declared_settings, redis_url_setting, seconds, setting, whole_number
+from leaseforge.common.config import boolean, declared_settings, redis_url_setting, seconds, setting, whole_number
 from leaseforge.model.errors import BadInput, FieldProblem, SettingsError
 from leaseforge.model.limits import CHUNK, MAX_BACKOFF_MS, MAX_LEASE_MS, MAX_MEMORY_MB, MIN_LEASE_MS
 from leaseforge.model.retry_policy import RetryPolicy

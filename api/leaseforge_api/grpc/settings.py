@@ -4,7 +4,7 @@ import ipaddress
 import ssl
 from dataclasses import dataclass
 
-from leaseforge.model.config import boolean, host_and_port, redis_url_setting, seconds, setting
+from leaseforge.common.config import boolean, host_and_port, redis_url_setting, seconds, setting
 from leaseforge.model.errors import FieldProblem, SettingsError
 from leaseforge.observability.health_server import metrics_address_setting
 from leaseforge.observability.settings import ProcessSettings

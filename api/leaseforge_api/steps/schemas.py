@@ -4,7 +4,7 @@ from typing import Annotated
 
 from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 
-from leaseforge.model.redaction import redacted_text
+from leaseforge.common.redaction import redacted_text
 from leaseforge.model.steps import OpenApproval, Step, StepError, StepKind, StepState
 from leaseforge_api.field_types import Instant, Reason, instant, instant_or_none
 from leaseforge_api.jobs.schemas import Error, json_or_base64

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
+from leaseforge.common.text import truncate
+from leaseforge.common.typed_text import split_list, trim
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.text import truncate
-from leaseforge.model.typed_text import split_list, trim
 from leaseforge.model.validation import queue_name_problem
 from leaseforge_auth.access.permissions import Role
 

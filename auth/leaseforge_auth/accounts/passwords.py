@@ -16,7 +16,7 @@ from argon2 import PasswordHasher, Type, extract_parameters
 from argon2.exceptions import InvalidHashError, VerificationError
 from argon2.low_level import ARGON2_VERSION
 
-from leaseforge.model.typed_text import unquote
+from leaseforge.common.typed_text import unquote
 from leaseforge_auth.errors import TooBusy
 
 MAX_PASSWORD_BYTES = 1024

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import structlog
 
+from leaseforge.common.text import truncate
 from leaseforge.model.errors import BadInput, FieldProblem, StoreError
-from leaseforge.model.text import truncate
 from leaseforge.observability import log_events
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.audit.entries import MAX_DETAIL_BYTES, MAX_REASON, MAX_TARGET, Entry, Result, Step, encode

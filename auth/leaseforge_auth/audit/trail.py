@@ -8,9 +8,9 @@ from dataclasses import dataclass
 import msgspec
 import structlog
 
+from leaseforge.common.retry_delays import RetryDelays
 from leaseforge.model.errors import LeaseforgeError, StoreError, StoreUnavailable
 from leaseforge.model.jobs import ResultCode
-from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge_auth.audit.chain import Chain, Head

@@ -15,7 +15,7 @@ SsoError (AuthError)
 
 from collections.abc import Mapping
 
-from leaseforge.model.text import truncate
+from leaseforge.common.text import truncate
 from leaseforge_auth.errors import AuthError
 
 MAX_MESSAGE_BYTES = 600

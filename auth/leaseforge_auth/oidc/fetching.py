@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 import httpcore
 import msgspec
 
-from leaseforge.model.tls import create_tls_context
+from leaseforge.common.tls import create_tls_context
 from leaseforge_auth.access.addresses import is_allowed_address, is_loopback
 from leaseforge_auth.oidc.errors import SsoMisconfigured, SsoUnavailable
 

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 from urllib.parse import quote_plus
 
-from leaseforge.model.redaction import MASK, redact_and_cut
+from leaseforge.common.redaction import MASK, redact_and_cut
 
 MAX_DESCRIPTION_BYTES = 500
 MAX_NAME_BYTES = 100

@@ -6,9 +6,9 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from leaseforge.model.config import boolean, seconds, setting
+from leaseforge.common.config import boolean, seconds, setting
+from leaseforge.common.typed_text import lower_scheme, split_list
 from leaseforge.model.errors import BadInput, FieldProblem, SettingsError
-from leaseforge.model.typed_text import lower_scheme, split_list
 from leaseforge_auth.access.addresses import is_loopback
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.access.queues import check_queues, split_queues

@@ -4,8 +4,8 @@ import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from leaseforge.common.text import truncate
 from leaseforge.model.jobs import ResultCode
-from leaseforge.model.text import truncate
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.grants import decode_queues, decode_roles
 from leaseforge_auth.access.identity import Identity

@@ -11,9 +11,9 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
-from leaseforge.model.config import read_settings
-from leaseforge.model.retry_delays import RetryDelays
-from leaseforge.model.tls import create_tls_context
+from leaseforge.common.config import read_settings
+from leaseforge.common.retry_delays import RetryDelays
+from leaseforge.common.tls import create_tls_context
 from leaseforge_cli.api_client.saved_login import ApiCredentials, load_credentials
 from leaseforge_cli.api_client.settings import ClientSettings
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode

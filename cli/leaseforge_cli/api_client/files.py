@@ -11,9 +11,9 @@ from typing import cast
 
 import msgspec
 
+from leaseforge.common.typed_text import NOT_TEXT, decode_text, detect_encoding, trim
 from leaseforge.model import limits
 from leaseforge.model.json_depth import MAX_JSON_DEPTH, describe_lone_surrogate, is_too_deep
-from leaseforge.model.typed_text import NOT_TEXT, decode_text, detect_encoding, trim
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 MAX_SECRET_LENGTH = 65_536

@@ -12,8 +12,8 @@ from typing import Any, TypeVar
 import click
 import msgspec
 
+from leaseforge.common.times import parse_local_time
 from leaseforge.model.errors import BadInput
-from leaseforge.model.times import parse_local_time
 from leaseforge_cli.api_client.client import printable
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from leaseforge.model.typed_text import decode_text, trim
+from leaseforge.common.typed_text import decode_text, trim
 from leaseforge_cli.api_client.settings import ClientSettings
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from leaseforge.model.config import setting
+from leaseforge.common.config import setting
 
 
 def api_url(text: str) -> str:

@@ -9,8 +9,8 @@ from typing import Any
 import click
 import msgspec
 
+from leaseforge.common.config import seconds
 from leaseforge.model import limits
-from leaseforge.model.config import seconds
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.files import read_json, read_payload
 from leaseforge_cli.api_client.output import SettingType, cell, json_option, parse_time, print_json

@@ -4,7 +4,7 @@ import os
 
 import click
 
-from leaseforge.model.config import read_settings
+from leaseforge.common.config import read_settings
 from leaseforge.observability.health_server import AddressInUse
 from leaseforge_api.grpc.server import serve_gateway
 from leaseforge_api.grpc.settings import GatewaySettings

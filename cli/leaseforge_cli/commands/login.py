@@ -6,8 +6,8 @@ from urllib.parse import urlsplit
 
 import click
 
-from leaseforge.model.config import read_settings
-from leaseforge.model.typed_text import trim, unquote
+from leaseforge.common.config import read_settings
+from leaseforge.common.typed_text import trim, unquote
 from leaseforge_cli.api_client.client import ApiClient, Refused
 from leaseforge_cli.api_client.files import read_secret_line
 from leaseforge_cli.api_client.output import SettingType

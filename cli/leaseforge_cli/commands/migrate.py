@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 import click
 
+from leaseforge.common.config import EngineSettings, read_settings, seconds
 from leaseforge.features.journal.settings import JournalSettings
 from leaseforge.features.migrations.conversion import Conversion, MigrationFailed
 from leaseforge.features.migrations.runner import (
@@ -18,7 +19,6 @@ from leaseforge.features.migrations.runner import (
     find_migration,
     run_migration,
 )
-from leaseforge.model.config import EngineSettings, read_settings, seconds
 from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from leaseforge_cli.api_client.output import SettingType, confirm, count_of, is_interactive

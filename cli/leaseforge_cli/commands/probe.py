@@ -6,10 +6,10 @@ from collections.abc import Mapping
 
 import click
 
-from leaseforge.model.config import host_and_port
+from leaseforge.common.config import host_and_port
+from leaseforge.common.sockets import find_local_address
+from leaseforge.common.typed_text import unquote
 from leaseforge.model.errors import FieldProblem, SettingsError
-from leaseforge.model.sockets import find_local_address
-from leaseforge.model.typed_text import unquote
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 TIMEOUT_S = 5.0

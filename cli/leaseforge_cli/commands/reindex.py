@@ -4,9 +4,9 @@ import os
 
 import click
 
+from leaseforge.common.config import EngineSettings, read_settings
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.features.search.reindex import reindex_queue
-from leaseforge.model.config import EngineSettings, read_settings
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 

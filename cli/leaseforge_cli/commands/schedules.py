@@ -6,7 +6,7 @@ from typing import Any, get_args
 import click
 import msgspec
 
-from leaseforge.model.config import seconds
+from leaseforge.common.config import seconds
 from leaseforge.model.errors import BadInput
 from leaseforge.model.schedule import MAX_PREVIEW, Missed, Overlap, Schedule
 from leaseforge_cli.api_client.client import api_client, segment

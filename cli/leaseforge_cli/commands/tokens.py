@@ -2,7 +2,7 @@
 
 import click
 
-from leaseforge.model.config import seconds
+from leaseforge.common.config import seconds
 from leaseforge_cli.api_client.client import ApiClient, api_client, api_credentials, printable, segment
 from leaseforge_cli.api_client.output import (
     Columns,

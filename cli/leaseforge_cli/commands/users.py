@@ -10,9 +10,9 @@ from typing import Any, TypeVar
 
 import click
 
+from leaseforge.common.typed_text import trim
 from leaseforge.model.errors import BadInput
 from leaseforge.model.limits import MAX_REASON
-from leaseforge.model.typed_text import trim
 from leaseforge.store.async_store import Store
 from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.access.identity import Identity

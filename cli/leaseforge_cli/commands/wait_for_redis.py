@@ -7,7 +7,7 @@ import time
 
 import click
 
-from leaseforge.model.config import EngineSettings, read_settings, seconds
+from leaseforge.common.config import EngineSettings, read_settings, seconds
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_cli.api_client.output import SettingType

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import click
 
+from leaseforge.common.config import read_settings
 from leaseforge.features.embedded.binary import EmbeddedServerError
 from leaseforge.features.embedded.server import EmbeddedServer
-from leaseforge.model.config import read_settings
 from leaseforge.observability.output import standard_output
 from leaseforge.store.async_store import Store, connect
 from leaseforge_api.settings import HttpSettings, ServerSettings

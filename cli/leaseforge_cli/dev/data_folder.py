@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from leaseforge.model.typed_text import decode_text
+from leaseforge.common.typed_text import decode_text
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 GITIGNORE = """\

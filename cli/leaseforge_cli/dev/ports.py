@@ -3,7 +3,7 @@
 import asyncio
 import errno
 
-from leaseforge.model.sockets import find_local_address, format_address, open_listener
+from leaseforge.common.sockets import find_local_address, format_address, open_listener
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from leaseforge.model.config import boolean, redis_url, seconds, setting
+from leaseforge.common.config import boolean, redis_url, seconds, setting
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 import click
 
+from leaseforge.common.config import read_settings
 from leaseforge.model import limits
-from leaseforge.model.config import read_settings
 from leaseforge.model.errors import FieldProblem, SettingsError
 from leaseforge.store.async_store import Store, connect
 from leaseforge_cli.api_client.output import count_of, duration, json_option, print_fields, print_json, print_table

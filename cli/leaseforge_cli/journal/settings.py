@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
+from leaseforge.common.config import redis_url_setting, settings_group
 from leaseforge.features.journal.settings import JournalSettings
-from leaseforge.model.config import redis_url_setting, settings_group
 from leaseforge.observability.health_server import metrics_address_setting
 from leaseforge.observability.settings import ProcessSettings
 

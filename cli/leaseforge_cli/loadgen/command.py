@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from leaseforge.model.config import seconds
+from leaseforge.common.config import seconds
 from leaseforge_cli.api_client.client import api_credentials
 from leaseforge_cli.api_client.output import SettingType, json_option, print_fields, print_json
 from leaseforge_cli.api_client.settings import api_url

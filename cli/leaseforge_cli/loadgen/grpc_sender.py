@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 import grpc
 import msgspec
 
-from leaseforge.model.config import read_settings
-from leaseforge.model.retry_delays import RetryDelays
+from leaseforge.common.config import read_settings
+from leaseforge.common.retry_delays import RetryDelays
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest, EnqueueTaskResponse
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub

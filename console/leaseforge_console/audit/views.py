@@ -7,10 +7,10 @@ from urllib.parse import urlencode
 
 import msgspec
 
+from leaseforge.common.text import truncate
+from leaseforge.common.times import parse_local_time
 from leaseforge.core.queries.restorable import DeletionPeriod
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.text import truncate
-from leaseforge.model.times import parse_local_time
 from leaseforge_auth.audit.entries import Entry, Result
 from leaseforge_auth.audit.search import Filter, Found, Row
 from leaseforge_console.audit.sentences import Sentence, describe, is_bulk_result

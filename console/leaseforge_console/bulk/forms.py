@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
+from leaseforge.common.times import parse_local_time
 from leaseforge.features.bulk.model import (
     RUN_ACTIONS,
     WATCHED_ACTIONS,
@@ -16,7 +17,6 @@ from leaseforge.features.bulk.model import (
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.query import ANY_CHILD, MAX_QUERY_LENGTH, JobQuery, Term, parse_query
-from leaseforge.model.times import parse_local_time
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData
 

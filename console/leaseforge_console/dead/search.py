@@ -4,10 +4,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from leaseforge.common.typed_text import unicode_forms
 from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import ErrorGroup, JobState
 from leaseforge.model.query import RESERVED_NAMES, WORD, JobQuery, Term, parse_query
-from leaseforge.model.typed_text import unicode_forms
 
 DEAD = JobQuery().narrow(state=JobState.DEAD)
 JOB_FILTERS = frozenset({"queue", "type", "group"})

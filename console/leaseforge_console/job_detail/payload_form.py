@@ -11,7 +11,7 @@ from uuid import UUID
 
 import msgspec
 
-from leaseforge.model.text import truncate
+from leaseforge.common.text import truncate
 from leaseforge_console.job_detail.json_text import find_json_error, pretty
 from leaseforge_console.payloads import visible
 

@@ -10,13 +10,13 @@ from urllib.parse import urlencode
 from litestar import Response, get, post
 from litestar.params import FromPath
 
+from leaseforge.common.times import parse_local_time
+from leaseforge.common.typed_text import trim
 from leaseforge.core.queries.held_keys import held_keys_call
 from leaseforge.core.queries.queues import QueueInfo, get_queue, read_each
 from leaseforge.features.search.composition import composition_call, job_types_call
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobState
-from leaseforge.model.times import parse_local_time
-from leaseforge.model.typed_text import trim
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.errors import CrossSiteRequest
 from leaseforge_console import edits, pauses, undo

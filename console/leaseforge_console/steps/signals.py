@@ -7,10 +7,10 @@ from typing import Any
 import msgspec
 from msgspec import inspect
 
+from leaseforge.common.typed_text import trim, unquote
 from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.steps import MAX_VALUE_BYTES, Step
-from leaseforge.model.typed_text import trim, unquote
 from leaseforge.model.value_shapes import read_shape
 from leaseforge_console.job_detail.json_text import check_unmasked, find_json_error
 from leaseforge_console.payloads import visible

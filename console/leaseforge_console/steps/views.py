@@ -4,8 +4,8 @@ from collections import Counter
 from dataclasses import dataclass
 from datetime import datetime
 
+from leaseforge.common.redaction import redacted_text
 from leaseforge.model.jobs import ENDED, Job, JobError, JobState
-from leaseforge.model.redaction import redacted_text
 from leaseforge.model.steps import Step, StepKind, StepState
 from leaseforge_console.filters import plural, relative, state_label
 from leaseforge_console.job_detail.history import error_text

@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 
 from msgspec import structs
 
+from leaseforge.common.typed_text import lower_scheme, unquote
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.schedule import clean_zone
-from leaseforge.model.typed_text import lower_scheme, unquote
 from leaseforge.observability import log_events
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.alerts.destinations import DestinationError

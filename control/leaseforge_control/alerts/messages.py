@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 
-from leaseforge.model.text import plural
+from leaseforge.common.text import plural
 from leaseforge_control.alerts.destinations import WEBHOOK
 from leaseforge_control.alerts.model import ALERT_FAILING, AlertRule, Message
 from leaseforge_control.incidents.model import IncidentRecord, first_id

@@ -13,8 +13,8 @@ import anyio
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
-from leaseforge.model.packages import install_command
-from leaseforge.model.sockets import format_address
+from leaseforge.common.packages import install_command
+from leaseforge.common.sockets import format_address
 from leaseforge_auth.access.addresses import is_allowed_address
 from leaseforge_auth.key_ring import derive
 from leaseforge_auth.settings import AuthSettings

@@ -3,11 +3,11 @@
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from leaseforge.common.text import plural
 from leaseforge.core.queries.queues import QueueInfo, read_each
 from leaseforge.core.transitions.trimming import NOTHING_DROPPED, Dropped
 from leaseforge.features.statistics.history import BucketSize
 from leaseforge.model.decoding import int_or_zero
-from leaseforge.model.text import plural
 from leaseforge.store.call import Call, Plan, script_call
 from leaseforge_control.incidents.model import Incident, Signals
 from leaseforge_control.incidents.storage_rules import MEMORY_ADVICE, SEE_SYSTEM

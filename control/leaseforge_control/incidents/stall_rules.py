@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from leaseforge.common.times import format_duration
 from leaseforge.features.leases.running import STUCK_S
 from leaseforge.features.leases.stalls import BlockedLines, BlockedSchedule, StalledBatch, Stalls, StuckJobs
 from leaseforge.model.jobs import Job, JobState
-from leaseforge.model.times import format_duration
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.incidents.model import Action, Incident, jobs_unit
 

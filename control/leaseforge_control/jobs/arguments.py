@@ -9,10 +9,10 @@ from typing import Any
 
 import msgspec
 
+from leaseforge.common.typed_text import QUOTES, trim
 from leaseforge.features.search.payloads import Payload, read_payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Job
-from leaseforge.model.typed_text import QUOTES, trim
 from leaseforge.store.call import Plan
 from leaseforge.tasks.arguments import META_FIELD
 from leaseforge_control.masking import is_json, masked_json, masked_text

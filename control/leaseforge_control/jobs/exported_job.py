@@ -6,11 +6,11 @@ from typing import Annotated, Any
 
 from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 
+from leaseforge.common.redaction import MASK
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Job, NewJob, to_ms
 from leaseforge.model.json_depth import check_json_depth
-from leaseforge.model.redaction import MASK
 from leaseforge.model.validation import JSON, is_job_id, new_job
 from leaseforge_control.copied_masks import check_no_masked_tag, has_copied_mask
 from leaseforge_control.masking import ANY_MASK

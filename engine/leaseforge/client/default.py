@@ -20,14 +20,14 @@ from leaseforge.client.async_client import AsyncClient
 from leaseforge.client.pending_jobs import PendingJob
 from leaseforge.client.plans import check_timeout, job_ref
 from leaseforge.client.sync_client import Client
+from leaseforge.common.config import EagerMode
+from leaseforge.common.redis_url import Secret, parse_redis_url
+from leaseforge.common.times import Seconds
+from leaseforge.common.warn import caller_stacklevel
 from leaseforge.core.transitions.enqueue import Stored, enqueue_job
-from leaseforge.model.config import EagerMode
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.hints import refuse_await
 from leaseforge.model.job_request import JobRef, NewJob
-from leaseforge.model.mistakes import caller_stacklevel
-from leaseforge.model.redis_url import Secret, parse_redis_url
-from leaseforge.model.times import Seconds
 from leaseforge.tasks.current import running_attempt, worker_urls
 from leaseforge.tasks.enqueuer import JobHandle
 

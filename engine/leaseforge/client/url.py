@@ -3,11 +3,11 @@
 import os
 from pathlib import Path
 
+from leaseforge.common.config import EngineSettings, read_settings
+from leaseforge.common.redis_url import parse_redis_url
+from leaseforge.common.setting_names import warn_of_misspelled_settings
 from leaseforge.features.embedded.server import EmbeddedServer
-from leaseforge.model.config import EngineSettings, read_settings
 from leaseforge.model.errors import FieldProblem, SettingsError
-from leaseforge.model.redis_url import parse_redis_url
-from leaseforge.model.setting_names import warn_of_misspelled_settings
 
 DEV_REDIS_FOLDER = Path(".leaseforge/redis")
 

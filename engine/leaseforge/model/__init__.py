@@ -1,1 +1,1 @@
-"""Values and their rules: jobs, errors, limits, queries, schedules and settings. Nothing here calls Redis."""
+"""Values and their rules: jobs, errors, limits, queries and schedules. Nothing here calls Redis."""

@@ -6,9 +6,10 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from leaseforge.common.warn import warn_once
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.limits import MAX_CARRIED_BYTES, MAX_CARRIED_VALUES
-from leaseforge.model.mistakes import Mistake, warn_once
+from leaseforge.model.mistakes import Mistake
 
 SENTRY: Final = ".sentry"
 """The name of Sentry's trace. No name of `carry` starts with a dot."""

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 from cronsim import CronSim, CronSimError
 
-from leaseforge.model.typed_text import DASHES, unquote
+from leaseforge.common.typed_text import DASHES, unquote
 
 MAX_LENGTH = 256
 _SHORTHANDS = {

@@ -42,59 +42,33 @@ LeaseforgeError
     └── ScriptFault       a script failed inside Redis
         └── WrongKeyType  another program has written one of our keys
 
+The base class, BadInput and SettingsError are defined in `common.errors`, and can be imported from here.
 `leaseforge.tasks` adds TaskError and BadPayload, and steps.py the errors of steps and signals.
 Expected outcomes of a race (fenced, paused, empty) are return values, not exceptions.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
+
+from leaseforge.common.errors import (
+    BadInput as BadInput,
+)
+from leaseforge.common.errors import (
+    FieldProblem as FieldProblem,
+)
+from leaseforge.common.errors import (
+    LeaseforgeError as LeaseforgeError,
+)
+from leaseforge.common.errors import (
+    SettingsError as SettingsError,
+)
 
 if TYPE_CHECKING:
     from leaseforge.model.jobs import Job
 
 
-class LeaseforgeError(Exception):
-    """Base class of all Leaseforge exceptions."""
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        """Pickles without `__init__`, because most subclasses take other arguments than their message."""
-        return _restore_error, (type(self), self.args), self.__dict__
-
-
-def _restore_error(cls: type[LeaseforgeError], args: tuple[object, ...]) -> LeaseforgeError:
-    return cls.__new__(cls, *args)
-
-
-@dataclass(frozen=True, slots=True)
-class FieldProblem:
-    """An invalid field and the rule it breaks."""
-
-    field: str
-    """The name of the argument or option."""
-    message: str
-    """The problem with its value."""
-
-
-class BadInput(LeaseforgeError):
-    """One or more values are invalid. Nothing was changed."""
-
-    def __init__(self, problems: Sequence[FieldProblem]) -> None:
-        self.problems = tuple(problems)
-        """All invalid values."""
-        super().__init__("; ".join(f"{p.field}: {p.message}" for p in self.problems))
-
-
 class PayloadTooLarge(BadInput):
     """The payload is larger than 1 MiB."""
-
-
-class SettingsError(LeaseforgeError):
-    """One or more settings are invalid or missing. `problems` lists all of them."""
-
-    def __init__(self, problems: Sequence[FieldProblem]) -> None:
-        self.problems = tuple(problems)
-        super().__init__("; ".join(f"{p.field}: {p.message}" for p in self.problems))
 
 
 pending_ids: set[str] = set()

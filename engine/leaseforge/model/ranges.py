@@ -3,9 +3,9 @@
 import re
 from datetime import UTC, date, datetime, timedelta, tzinfo
 
+from leaseforge.common.times import parse_duration, parse_iso_time, parse_local_time
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.times import parse_duration, parse_iso_time, parse_local_time
 
 TIME_NAMES = frozenset({"created", "finished"})
 RANGE_NAMES = TIME_NAMES | {"priority"}

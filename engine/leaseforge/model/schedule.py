@@ -13,11 +13,11 @@ from zoneinfo import ZoneInfo, available_timezones
 
 from cronsim import CronSim
 
+from leaseforge.common.typed_text import DASHES, unquote
 from leaseforge.model.cron import clean_cron, cron_problem, cron_warning, describe_cron
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Seconds, to_ms
 from leaseforge.model.payloads import to_plain, to_plain_date
-from leaseforge.model.typed_text import DASHES, unquote
 
 Overlap = Literal["skip", "queue", "allow", "replace"]
 Missed = Literal["run_once", "skip"]

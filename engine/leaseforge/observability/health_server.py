@@ -13,9 +13,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, NamedTuple
 from weakref import WeakSet
 
-from leaseforge.model.config import host_and_port, setting
+from leaseforge.common.config import host_and_port, setting
+from leaseforge.common.sockets import format_address, open_listener
 from leaseforge.model.errors import LeaseforgeError
-from leaseforge.model.sockets import format_address, open_listener
 from leaseforge.observability.metrics import has_bearer_token
 
 _REQUEST_TIMEOUT_S = 5.0

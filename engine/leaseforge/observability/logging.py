@@ -18,7 +18,7 @@ import msgspec
 import structlog
 from structlog.typing import Processor
 
-from leaseforge.model.redaction import redact
+from leaseforge.common.redaction import redact
 from leaseforge.observability import dev_format, log_events
 from leaseforge.observability.output import standard_output
 from leaseforge.observability.tracing import add_trace_ids

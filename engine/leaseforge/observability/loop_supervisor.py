@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 import structlog
 
-from leaseforge.model.retry_delays import RetryDelays
+from leaseforge.common.retry_delays import RetryDelays
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
 

@@ -12,7 +12,7 @@ from importlib.metadata import version
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
-from leaseforge.model.typed_text import unquote
+from leaseforge.common.typed_text import unquote
 from leaseforge.observability.heartbeats import LoopHeartbeats
 
 __all__ = [

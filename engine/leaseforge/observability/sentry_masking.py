@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from traceback import walk_stack
 from typing import Any
 
+from leaseforge.common.redaction import MASK, is_secret, redacted_text
 from leaseforge.model.payloads import decode_result
-from leaseforge.model.redaction import MASK, is_secret, redacted_text
 
 _TEXT_FIELDS = ("logentry", "message", "breadcrumbs", "extra")
 _OWN_PACKAGES = ("leaseforge", "leaseforge_worker")

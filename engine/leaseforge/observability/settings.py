@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from leaseforge.model.config import one_of, setting, settings_group
+from leaseforge.common.config import one_of, setting, settings_group
 from leaseforge.observability.logging import FORMATS, parse_levels
 from leaseforge.observability.metrics import parse_metrics_token
 from leaseforge.observability.tracing_settings import OFF, TracingSettings

@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 from importlib.util import find_spec
 
-from leaseforge.model.config import boolean, setting
+from leaseforge.common.config import boolean, setting
+from leaseforge.common.packages import install_command
 from leaseforge.model.errors import FieldProblem, SettingsError
-from leaseforge.model.packages import install_command
 
 _PACKAGES = (
     "opentelemetry.sdk",

@@ -17,8 +17,8 @@ import redis.cluster
 import redis.retry
 from redis.backoff import NoBackoff
 
+from leaseforge.common.redis_url import RedisUrl
 from leaseforge.model.errors import StoreUnsuitable
-from leaseforge.model.redis_url import RedisUrl
 from leaseforge.store.retry import CLIENT_ERRORS
 from leaseforge.store.sentinels import AsyncSentinels, SyncSentinels
 

@@ -6,8 +6,8 @@ import re
 import redis.asyncio.sentinel
 import redis.sentinel
 
-from leaseforge.model.redaction import MASK, mask_error
-from leaseforge.model.redis_url import RedisUrl, mask_path
+from leaseforge.common.redaction import MASK, mask_error
+from leaseforge.common.redis_url import RedisUrl, mask_path
 
 _ARGUMENTS = re.compile(r",? with args beginning with:.*", re.DOTALL)
 """Redis quotes the arguments of a command that it does not know. Those of HELLO and AUTH include the password."""

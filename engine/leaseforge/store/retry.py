@@ -5,6 +5,7 @@ import time
 
 import redis.exceptions as faults
 
+from leaseforge.common.retry_delays import RetryDelays
 from leaseforge.model.errors import (
     LeaseforgeError,
     ReplicasUnavailable,
@@ -15,7 +16,6 @@ from leaseforge.model.errors import (
     StoreReadOnly,
     StoreUnavailable,
 )
-from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.store.error_text import describe_error
 
 RETRYABLE_PREFIXES = (

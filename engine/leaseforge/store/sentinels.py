@@ -10,7 +10,7 @@ from typing import Any, cast
 import redis.asyncio.sentinel
 import redis.sentinel
 
-from leaseforge.model.redis_url import mask_path
+from leaseforge.common.redis_url import mask_path
 from leaseforge.store.error_text import describe_reason
 from leaseforge.store.retry import CLIENT_ERRORS
 

@@ -3,8 +3,8 @@
 import re
 from collections.abc import Mapping
 
+from leaseforge.common.warn import warn_once
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.mistakes import warn_once
 from leaseforge.model.payloads import to_plain
 
 _PLACEHOLDER = re.compile(r"\{(\w+)[}.\[!:]|%\((\w+)\)")

@@ -6,9 +6,9 @@ from functools import cache
 from importlib import import_module
 from types import ModuleType
 
+from leaseforge.common.times import Seconds
 from leaseforge.model.hints import CELERY_RESULT_ATTRIBUTES, explain_missing_attributes, refuse_await
 from leaseforge.model.job_request import JobRef, Out
-from leaseforge.model.times import Seconds
 
 
 @cache

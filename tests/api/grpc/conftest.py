@@ -7,7 +7,7 @@ from typing import Any
 import grpc
 import pytest
 
-from leaseforge.model.config import read_settings
+from leaseforge.common.config import read_settings
 from leaseforge.store.async_store import Store
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub
 from leaseforge_api.grpc.server import running_gateway

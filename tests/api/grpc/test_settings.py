@@ -5,7 +5,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from leaseforge.model.config import read_settings
+from leaseforge.common.config import read_settings
 from leaseforge.model.errors import SettingsError
 from leaseforge_api.grpc.server import OPTIONS
 from leaseforge_api.grpc.settings import GatewaySettings

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.model.config import read_settings
+from leaseforge.common.config import read_settings
 from leaseforge.model.errors import SettingsError
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.names import USERNAME

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, rsa
 
-from leaseforge.model.config import read_settings
+from leaseforge.common.config import read_settings
 from leaseforge.model.errors import BadInput
 from leaseforge_auth.oidc.errors import SsoDenied, SsoError, SsoMisconfigured, SsoUnavailable
 from leaseforge_auth.oidc.fetching import Fetcher

@@ -8,7 +8,7 @@ from threading import Thread
 
 import pytest
 
-from leaseforge.model.config import host_and_port
+from leaseforge.common.config import host_and_port
 from leaseforge_api.grpc.settings import GatewaySettings
 from leaseforge_api.settings import HttpSettings
 from leaseforge_cli.commands.probe import ADDRESSES, probe_address

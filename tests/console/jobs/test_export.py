@@ -14,10 +14,10 @@ import pytest
 from litestar import Litestar
 from structlog.testing import capture_logs
 
+from leaseforge.common.redaction import redact
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.search.export import export_jobs
-from leaseforge.model.redaction import redact
 from leaseforge.model.validation import new_job
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store

@@ -6,9 +6,9 @@ import pytest
 
 from leaseforge import AsyncClient, BadInput, Client
 from leaseforge.client import url
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.features.embedded.server import EmbeddedServer
 from leaseforge.model.errors import SettingsError
-from leaseforge.model.redis_url import parse_redis_url
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from leaseforge.model.config import read_settings
+from leaseforge.common.config import read_settings
 from leaseforge.observability.health_server import AddressInUse, Health, HealthServer, PreferredAddress
 from leaseforge_worker.settings import WorkerSettings
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import structlog
 
-from leaseforge.model.redaction import LEFT_OUT, MASK, redacted_text
+from leaseforge.common.redaction import LEFT_OUT, MASK, redacted_text
 from leaseforge.observability import dev_format, log_events
 from leaseforge.observability.logging import configure_logging, configured_logging, level_of, parse_levels
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from leaseforge.common.redis_url import RedisUrl, parse_redis_url
 from leaseforge.model.errors import BadInput
-from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 
 
 def allowing_plaintext(url: str) -> str:

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.model.errors import StoreAccessDenied, StoreUnavailable, StoreUnsuitable
 from leaseforge.model.keys import LAYOUT_VERSION
-from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import connect
 from leaseforge.store.checks.topology import check_password

@@ -6,9 +6,9 @@ import traceback
 import pytest
 import redis.exceptions as faults
 
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.call import GroupByServer
 from leaseforge.store.error_text import hide_passwords
 from leaseforge.store.retry import to_store_error

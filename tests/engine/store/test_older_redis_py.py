@@ -8,7 +8,7 @@ import pytest
 import redis
 
 from leaseforge import AsyncClient, Client, StoreUnavailable, StoreUnsuitable
-from leaseforge.model.redis_url import parse_redis_url
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.store import async_store, base_store, connections, sync_store
 from leaseforge.store.kept_connection import KeptConnections, SyncKeptConnection
 from tests.engine.store.any_store import open_store

@@ -3,9 +3,9 @@
 import pytest
 import redis
 
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.core.transitions.worker import exchange_call
 from leaseforge.model.errors import BadInput
-from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from tests.support.core_flow import core_flow

@@ -10,10 +10,10 @@ from itertools import count
 import pytest
 
 from leaseforge.client.plans import store_timeouts
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.core.queries.jobs import job_call
 from leaseforge.core.transitions.enqueue import enqueue_call, enqueue_job
 from leaseforge.model.errors import ReplicasUnavailable, StoreUnavailable
-from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.model.validation import new_job
 from leaseforge.store import connections, timeouts
 from leaseforge.store.call import ReplicaWait, replicated

@@ -11,7 +11,7 @@ import pytest
 
 from leaseforge import AsyncSteps, BadInput, Client, Context, Middleware, Schedule, Worker, carry, task
 from leaseforge.features.schedules.calls import pack_definition
-from leaseforge.model import carried, mistakes
+from leaseforge.model import carried
 from leaseforge.testing import EagerClient, run_task
 from tests.support.live_queue import LiveQueue
 
@@ -22,7 +22,7 @@ request_id = ContextVar("request_id")
 def _carry_request_id(monkeypatch):
     for name in ("_getters", "_setters"):
         monkeypatch.setattr(carried, name, {})
-    monkeypatch.setattr(mistakes, "_logged", set())
+    monkeypatch.setattr("leaseforge.common.warn._logged", set())
     carry("request_id", get=request_id.get, set=request_id.set)
 
 

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge.model.redis_url import parse_redis_url
 from leaseforge_worker.claiming import lookout as lookout_module
 from leaseforge_worker.claiming.lookout import Lookout
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs

@@ -17,8 +17,8 @@ import httpx
 import pytest
 import redis
 
+from leaseforge.common.sockets import format_address
 from leaseforge.core.transitions.worker import Outcome
-from leaseforge.model.sockets import format_address
 from leaseforge.observability.health_server import HealthServer
 from leaseforge.tasks.decorator import task
 from tests.support.secure_redis import plain_url

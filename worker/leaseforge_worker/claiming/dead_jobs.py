@@ -12,11 +12,11 @@ from queue import SimpleQueue
 
 import structlog
 
+from leaseforge.common.redaction import redact_and_cut
 from leaseforge.core.transitions.worker import Settlement
 from leaseforge.model.carried import read_context, set_values
 from leaseforge.model.claim import Claim
 from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
-from leaseforge.model.redaction import redact_and_cut
 from leaseforge.observability import log_events, sentry
 from leaseforge.observability.logging import DEAD_JOBS_LOGGER, has_program_handler
 from leaseforge_worker.jobs.error_copies import ErrorCopy, copy_error, rebuild_error

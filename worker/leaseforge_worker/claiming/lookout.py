@@ -5,8 +5,8 @@ import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 
+from leaseforge.common.retry_delays import RetryDelays
 from leaseforge.model.errors import StoreError
-from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.store.async_store import Store
 from leaseforge_worker.monitoring.clock import Clock
 from leaseforge_worker.running.slots import Slots

@@ -6,11 +6,11 @@ from typing import Any
 
 import structlog
 
+from leaseforge.common.redaction import redact_and_cut
 from leaseforge.core.transitions.worker import ExchangeResult, Outcome, PoisonJob, Settlement
 from leaseforge.model.decoding import TracedTransition
 from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_RECOVERIES, MAX_TRACEBACK_BYTES
-from leaseforge.model.redaction import redact_and_cut
 from leaseforge.observability import log_events
 from leaseforge.tasks.django_connections import with_connections
 from leaseforge.tasks.registry import Registry

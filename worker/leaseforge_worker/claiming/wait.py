@@ -3,8 +3,8 @@
 import asyncio
 from collections.abc import Callable
 
+from leaseforge.common.retry_delays import RetryDelays
 from leaseforge.model.errors import StoreError
-from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.store.async_store import Store
 from leaseforge_worker.claiming.lookout import Lookout
 from leaseforge_worker.claiming.loop import LONGEST_PAUSE_S

@@ -10,7 +10,7 @@ import weakref
 from collections.abc import Callable
 from typing import NoReturn
 
-from leaseforge.model.text import truncate
+from leaseforge.common.text import truncate
 from leaseforge_worker.isolation.child_run import SEND_EVERY_S, ChildRun, FrameWriter
 from leaseforge_worker.isolation.protocol import (
     READ_BYTES,

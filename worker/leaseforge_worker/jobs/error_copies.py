@@ -10,8 +10,8 @@ from types import FunctionType, TracebackType
 
 import msgspec
 
+from leaseforge.common.redaction import redact_and_cut
 from leaseforge.model.limits import MAX_MESSAGE_BYTES
-from leaseforge.model.redaction import redact_and_cut
 
 _MAX_CAUSES = 5
 _MAX_FRAMES = 100

@@ -6,9 +6,10 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from leaseforge.common.redaction import redact_and_cut
+from leaseforge.common.warn import is_first
 from leaseforge.model.limits import MAX_LOG_LINE_BYTES
-from leaseforge.model.mistakes import Mistake, is_first
-from leaseforge.model.redaction import redact_and_cut
+from leaseforge.model.mistakes import Mistake
 from leaseforge.observability import log_events
 
 if TYPE_CHECKING:

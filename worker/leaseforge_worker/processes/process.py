@@ -10,9 +10,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
 
+from leaseforge.common.redis_url import Secret
+from leaseforge.common.retry_delays import RetryDelays
 from leaseforge.features.workers.crashes import MAX_LOG_BYTES
-from leaseforge.model.redis_url import Secret
-from leaseforge.model.retry_delays import RetryDelays
 from leaseforge_worker.loops.watchdog import BLOCKED_S
 from leaseforge_worker.processes.parent_link import BLOCKED, RECYCLING, WORKING
 from leaseforge_worker.processes.signals import signal_child

@@ -11,9 +11,9 @@ from functools import partial
 import structlog
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
+from leaseforge.common.sockets import format_address
 from leaseforge.features.workers.crashes import record_crash
 from leaseforge.model.errors import FieldProblem, LeaseforgeError, SettingsError, StoreError
-from leaseforge.model.sockets import format_address
 from leaseforge.observability import log_events
 from leaseforge.observability.health_server import Health, HealthServer
 from leaseforge.observability.heartbeats import LoopHeartbeats

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from leaseforge.model.retry_delays import RetryDelays
+from leaseforge.common.retry_delays import RetryDelays
 from leaseforge_worker.running.slots import Slots
 
 FIRST_S = 1.0

@@ -4,8 +4,8 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 
+from leaseforge.common.retry_delays import RetryDelays
 from leaseforge.model.errors import StoreError
-from leaseforge.model.retry_delays import RetryDelays
 from leaseforge_worker.monitoring.monitor import Monitor
 
 _CANCEL_AGAIN_S = 0.2

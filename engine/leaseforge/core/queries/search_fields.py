@@ -12,13 +12,13 @@ from datetime import UTC, datetime
 
 import msgspec
 
+from leaseforge.common.redaction import is_secret
+from leaseforge.common.warn import warn_once
 from leaseforge.model import limits
 from leaseforge.model.jobs import NewJob
 from leaseforge.model.keys import SYSTEM
-from leaseforge.model.mistakes import warn_once
 from leaseforge.model.payloads import to_plain
 from leaseforge.model.query import RESERVED_NAMES, WORD, JobQuery
-from leaseforge.model.redaction import is_secret
 from leaseforge.store.call import Call, Plan, fixed_key, read_key_call, script_call
 
 FieldsByType = Mapping[str, Sequence[str]]

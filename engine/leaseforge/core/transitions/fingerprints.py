@@ -7,7 +7,7 @@ import re
 from functools import lru_cache
 from hashlib import sha256
 
-from leaseforge.model.text import first_line
+from leaseforge.common.text import first_line
 
 _QUOTED = re.compile(r"""(?<!\w)[bu]?(['"])(.*?)\1(?!\w)""")
 _NAME = re.compile(r"[A-Za-z_][\w.]{0,62}")

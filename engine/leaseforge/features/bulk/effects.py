@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from leaseforge.common.text import plural
 from leaseforge.features.bulk.model import REPLAY_ACTIONS, BulkAction, BulkCounts, BulkOperation
 from leaseforge.model.query import ANY_CHILD
-from leaseforge.model.text import plural
 
 Effect = tuple[str, str]
 """The title and the text of a warning."""

@@ -5,10 +5,10 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
+from leaseforge.common.packages import install_command
+from leaseforge.common.redaction import mask_error, redacted_text
 from leaseforge.features.journal.url import URL_HELP, connect_arguments
 from leaseforge.model.errors import JournalUnavailable
-from leaseforge.model.packages import install_command
-from leaseforge.model.redaction import mask_error, redacted_text
 
 try:
     import asyncpg

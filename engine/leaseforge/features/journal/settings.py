@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
+from leaseforge.common.config import seconds, setting
 from leaseforge.features.journal.url import postgres_url
-from leaseforge.model.config import seconds, setting
 
 DAY_S = 86_400.0
 

@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
+from leaseforge.common.redaction import redacted_text
+from leaseforge.common.typed_text import unquote
 from leaseforge.model.errors import JournalUnavailable
-from leaseforge.model.redaction import redacted_text
-from leaseforge.model.typed_text import unquote
 
 URL_HELP = "use postgresql://user:password@host:5432/database, and encode special characters of the password: / is %2F"
 _PREFIX = re.compile(r"psql\s+|[A-Z_]+=")

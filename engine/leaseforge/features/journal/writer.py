@@ -9,6 +9,7 @@ from functools import partial
 
 import structlog
 
+from leaseforge.common.retry_delays import RetryDelays
 from leaseforge.core.queries.find_queues import filter_call, filter_queues
 from leaseforge.core.queries.journal import QueueJournal
 from leaseforge.features.journal.changes import queues_to_copy
@@ -19,7 +20,6 @@ from leaseforge.features.journal.postgres import Connection, connect
 from leaseforge.features.journal.reconcile import compare_dead_jobs, compare_queue, sync_setting
 from leaseforge.features.journal.tables import Coverage, Cursor, delete_old_jobs
 from leaseforge.model.errors import LeaseforgeError
-from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store

@@ -4,11 +4,11 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from math import inf
 
+from leaseforge.common.typed_text import unicode_forms, unquote
 from leaseforge.core.queries.queues import list_queue_names, read_each
 from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.search.sets import sizes_call
 from leaseforge.model.query import HELD, RESERVED_NAMES, WORD, JobQuery, Term, filter_term, split_assignment, word_tags
-from leaseforge.model.typed_text import unicode_forms, unquote
 from leaseforge.model.validation import is_job_id
 from leaseforge.store.call import Plan
 

@@ -6,13 +6,13 @@ from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
 
+from leaseforge.common.redaction import redact_and_cut
 from leaseforge.features.workers.model import WorkerState
 from leaseforge.features.workers.queries import get_worker
 from leaseforge.model.decoding import datetime_or_epoch, datetime_or_none
 from leaseforge.model.errors import WorkerNotFound
 from leaseforge.model.keys import SYSTEM, system_key
 from leaseforge.model.limits import MAX_LEASE_MS
-from leaseforge.model.redaction import redact_and_cut
 from leaseforge.model.validation import is_job_id
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call, read_key_call, read_result_code, script_call

@@ -6,9 +6,9 @@ from contextlib import suppress
 
 import redis.exceptions as faults
 
+from leaseforge.common.redis_url import RedisUrl
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.keys import queue_key, system_key
-from leaseforge.model.redis_url import RedisUrl
 from leaseforge.store.async_store import Store
 from leaseforge.store.checks.probe import (
     APPLY_ACL,

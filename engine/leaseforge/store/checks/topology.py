@@ -7,7 +7,7 @@ from typing import Any
 
 import redis.exceptions as faults
 
-from leaseforge.model.redis_url import RedisUrl
+from leaseforge.common.redis_url import RedisUrl
 from leaseforge.store.async_store import Store
 from leaseforge.store.error_text import describe_reason
 from leaseforge.store.retry import CLIENT_ERRORS, CONNECTION_LIMIT_ADVICE, is_connection_limit

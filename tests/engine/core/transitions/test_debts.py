@@ -4,7 +4,6 @@ import pytest
 
 from leaseforge.core.queries.queues import DebtJob, get_queue
 from leaseforge.core.transitions.queue_actions import configure_queue, forgive_debt
-from leaseforge.model import mistakes
 from leaseforge.model.jobs import ResultCode
 from leaseforge_control.diagnosis import explain_debt
 from tests.engine.core.transitions.test_costs import UNIT_S, both_rates, set_rate, units_to_wait
@@ -124,7 +123,7 @@ def test_queue_names_a_costly_job_until_the_next_start(live_queue, tokens, is_in
 
 
 def test_burst_without_a_rate_warns(live_queue, caplog, monkeypatch):
-    monkeypatch.setattr(mistakes, "_logged", set())
+    monkeypatch.setattr("leaseforge.common.warn._logged", set())
 
     live_queue.run(configure_queue(live_queue.name, {"burst": 5}))
 

@@ -5,8 +5,8 @@ import os
 import signal
 from typing import Any
 
+from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.features.journal.writer import run_journal
-from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.async_store import Store
 
 

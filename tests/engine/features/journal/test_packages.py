@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from leaseforge.model.packages import install_command
+from leaseforge.common.packages import install_command
 
 pytestmark = pytest.mark.slow
 

@@ -12,7 +12,7 @@ import pytest
 from opentelemetry import trace
 
 from leaseforge import Client
-from leaseforge.model.config import read_settings
+from leaseforge.common.config import read_settings
 from leaseforge.model.jobs import JobState
 from leaseforge.observability.tracing_sdk import Recording
 from leaseforge.observability.tracing_settings import TracingSettings

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 import structlog
 
-from leaseforge.model.config import read_settings
+from leaseforge.common.config import read_settings
+from leaseforge.common.packages import install_command
 from leaseforge.model.errors import SettingsError
-from leaseforge.model.packages import install_command
 from leaseforge.observability import log_events
 from leaseforge.observability.tracing import start_tracing
 from leaseforge.observability.tracing_settings import TracingSettings

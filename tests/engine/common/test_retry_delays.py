@@ -2,7 +2,7 @@ from itertools import repeat
 
 import pytest
 
-from leaseforge.model.retry_delays import RetryDelays
+from leaseforge.common.retry_delays import RetryDelays
 
 
 @pytest.mark.parametrize(("drawn", "share"), [(1.0, 1.0), (0.0, 0.5)])

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.model.config import (
+from leaseforge.common.config import (
     EngineSettings,
     boolean,
     declared_settings,
@@ -16,8 +16,8 @@ from leaseforge.model.config import (
     setting,
     whole_number,
 )
+from leaseforge.common.sockets import find_all_interfaces
 from leaseforge.model.errors import SettingsError
-from leaseforge.model.sockets import find_all_interfaces
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ import os
 import re
 from functools import cache
 
-from leaseforge.model.mistakes import warn_once
+from leaseforge.common.warn import warn_once
 
 PREFIX = "LEASEFORGE_"
 _PLAIN = """

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, MutableMapping
 from functools import lru_cache
 from typing import Any
 
-from leaseforge.model.text import truncate
+from leaseforge.common.text import truncate
 
 MASK = "[masked]"
 _SHORT_NAME = 64

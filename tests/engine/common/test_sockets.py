@@ -2,8 +2,8 @@ import socket
 
 import httpx
 
-from leaseforge.model.config import host_and_port
-from leaseforge.model.sockets import open_listener
+from leaseforge.common.config import host_and_port
+from leaseforge.common.sockets import open_listener
 from leaseforge.observability.health_server import Health, serve_health
 
 

@@ -15,11 +15,11 @@ from dataclasses import MISSING, dataclass, field
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
-from leaseforge.model.errors import BadInput, FieldProblem, SettingsError
-from leaseforge.model.redis_url import Secret, parse_redis_url
-from leaseforge.model.sockets import find_all_interfaces
-from leaseforge.model.times import parse_duration
-from leaseforge.model.typed_text import decode_text, unquote
+from leaseforge.common.errors import BadInput, FieldProblem, SettingsError
+from leaseforge.common.redis_url import Secret, parse_redis_url
+from leaseforge.common.sockets import find_all_interfaces
+from leaseforge.common.times import parse_duration
+from leaseforge.common.typed_text import decode_text, unquote
 
 S = TypeVar("S")
 EagerMode = bool | Literal["raise"]

@@ -7,9 +7,9 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from leaseforge.common.times import format_duration, parse_duration, parse_local_time
 from leaseforge.model.errors import BadInput
 from leaseforge.model.query import parse_query
-from leaseforge.model.times import format_duration, parse_duration, parse_local_time
 
 BERLIN = ZoneInfo("Europe/Berlin")
 

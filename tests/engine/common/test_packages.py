@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from leaseforge.model.packages import install_command
+from leaseforge.common.packages import install_command
 
 GIT = {"url": "https://example.com/jobs.git", "vcs_info": {"vcs": "git", "commit_id": "abc"}}
 

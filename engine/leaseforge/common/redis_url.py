@@ -8,9 +8,9 @@ from ipaddress import ip_address
 from typing import Any
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlsplit
 
-from leaseforge.model import typed_text
-from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.redaction import MASK
+from leaseforge.common import typed_text
+from leaseforge.common.errors import BadInput, FieldProblem
+from leaseforge.common.redaction import MASK
 
 _KINDS = {"redis": "single", "valkey": "single", "sentinel": "sentinel", "cluster": "cluster"}
 _TLS_KINDS = {f"{scheme}s": kind for scheme, kind in _KINDS.items()}

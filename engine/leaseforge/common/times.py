@@ -2,11 +2,9 @@
 
 import re
 from datetime import UTC, datetime, timedelta, tzinfo
-from typing import overload
 
-from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.payloads import to_plain
-from leaseforge.model.typed_text import DASHES, trim
+from leaseforge.common.errors import BadInput, FieldProblem
+from leaseforge.common.typed_text import DASHES, trim
 
 Seconds = float | timedelta
 """A duration: a number of seconds or a timedelta."""
@@ -35,24 +33,6 @@ _ISO_TIME = re.compile(
     re.ASCII | re.IGNORECASE,
 )
 _TWO_CLOCKS = re.compile(rf".+(?P<separator>[ Tt_/,])(?P<start>{_CLOCK})(?P<gap> ?)-(?P<end>{_CLOCK})")
-
-
-@overload
-def to_ms(duration: Seconds, field: str = ...) -> int: ...
-@overload
-def to_ms(duration: None, field: str = ...) -> None: ...
-def to_ms(duration: object, field: str = "duration") -> int | None:
-    """Returns a duration in whole milliseconds. Raises BadInput, which names `field`, if it is not a duration."""
-    if duration is None:
-        return None
-    value = to_plain(duration)
-    seconds = value.total_seconds() if isinstance(value, timedelta) else value
-    if isinstance(seconds, int | float) and not isinstance(seconds, bool):
-        try:
-            return round(seconds * 1000)
-        except (ValueError, OverflowError):  # NaN and infinity
-            pass
-    raise BadInput([FieldProblem(field, f"must be a number of seconds or a timedelta, not {duration!r}")])
 
 
 def parse_duration(text: str, *, field: str = "duration", low: float = 0, high: float = 1e12) -> float:

@@ -9,7 +9,6 @@ from collections.abc import AsyncGenerator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cache, partial
-from importlib import import_module
 from types import ModuleType
 from typing import TYPE_CHECKING, TypeVar
 from weakref import WeakKeyDictionary, WeakSet
@@ -32,7 +31,7 @@ from leaseforge.tasks.current import running_attempt, worker_urls
 from leaseforge.tasks.enqueuer import JobHandle
 
 if TYPE_CHECKING:
-    from leaseforge.django.transactions import Transaction
+    from leaseforge.client.django_transactions import Transaction
 
 Result = TypeVar("Result")
 _Loop = asyncio.AbstractEventLoop
@@ -179,7 +178,9 @@ os.register_at_fork(after_in_child=_forget_clients)
 @cache
 def _load_django() -> ModuleType:
     """Call it only in a program that has imported `django.db`."""
-    return import_module("leaseforge.django.transactions")
+    from leaseforge.client import django_transactions
+
+    return django_transactions
 
 
 def enqueue(job: NewJob[Result], *, waits_by_default: bool = True) -> JobHandle[Result]:

@@ -1,4 +1,4 @@
-"""Jobs that wait for the commit of a database transaction. `leaseforge.django.transactions` decides when they end."""
+"""Jobs that wait for the commit of a database transaction. `django_transactions` decides when they end."""
 
 import itertools
 import logging

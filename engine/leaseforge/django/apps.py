@@ -6,8 +6,8 @@ from django.apps import AppConfig
 from django.core.signals import setting_changed
 
 from leaseforge.client import default, eager_mode
+from leaseforge.client.django_aliases import default_options
 from leaseforge.common.config import EagerMode
-from leaseforge.django.aliases import default_options
 
 
 class LeaseforgeConfig(AppConfig):  # type: ignore[misc]  # Django has no types

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 import django
 
-from leaseforge.django.aliases import HAS_TASKS_FRAMEWORK
+from leaseforge.client.django_aliases import HAS_TASKS_FRAMEWORK
 
 if not HAS_TASKS_FRAMEWORK:
     raise ImportError("leaseforge.django.Backend needs Django 6.0 or newer, or: pip install 'django-tasks>=0.12'")

@@ -7,7 +7,7 @@ import django
 from django.apps import apps
 from django.utils.module_loading import autodiscover_modules
 
-from leaseforge.django.aliases import HAS_TASKS_FRAMEWORK
+from leaseforge.client.django_aliases import HAS_TASKS_FRAMEWORK
 from leaseforge.tasks.app import App
 from leaseforge.tasks.definition import AnyTask, Task
 from leaseforge.tasks.source import TaskSource

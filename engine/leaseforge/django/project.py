@@ -4,7 +4,7 @@ from importlib import import_module
 
 from django.conf import settings
 
-from leaseforge.django.aliases import declared_queues
+from leaseforge.client.django_aliases import declared_queues
 from leaseforge.django.discovery import find_django_tasks, find_own_objects, import_task_modules
 
 import_task_modules()

@@ -3,7 +3,6 @@
 import os
 import sys
 from functools import cache
-from importlib import import_module
 from types import ModuleType
 
 from leaseforge.common.times import Seconds
@@ -14,13 +13,17 @@ from leaseforge.model.job_request import JobRef, Out
 @cache
 def load_default() -> ModuleType:
     """Imports `client.default` at first use: clients build on tasks, and defining a task needs no client."""
-    return import_module("leaseforge.client.default")
+    from leaseforge.client import default
+
+    return default
 
 
 def _note_inherited_transactions() -> None:
     """Defined here, because a program can fork before its first `enqueue` loads the other modules."""
     if "django.db" in sys.modules:
-        import_module("leaseforge.tasks.django_connections").note_inherited_transactions()
+        from leaseforge.tasks.django_connections import note_inherited_transactions
+
+        note_inherited_transactions()
 
 
 os.register_at_fork(after_in_child=_note_inherited_transactions)

@@ -1,8 +1,6 @@
 """Reads the aliases of the TASKS setting that use Leaseforge. Works without Django's tasks framework."""
 
-import atexit
 import re
-from functools import cache
 from importlib.metadata import PackageNotFoundError, version
 from importlib.util import find_spec
 from typing import Any
@@ -11,8 +9,6 @@ import django
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
-
-from leaseforge.client import Client, default, eager_mode, url
 
 
 def _has_usable_django_tasks() -> bool:
@@ -56,21 +52,6 @@ def default_options() -> dict[str, Any]:
 def declared_queues() -> list[str]:
     """Returns the QUEUES of all aliases that use Leaseforge."""
     return [queue for params in _own_aliases().values() for queue in params.get("QUEUES", ["default"])]
-
-
-def client_for(options: dict[str, Any]) -> Client:
-    """Returns the client for the OPTIONS of an alias: the default client, unless they set `url` or `eager`."""
-    eager: Client | None = eager_mode.find_client(options.get("eager"), options.get("eager_copies_variables"))
-    own_url = options.get("url") or None
-    return eager or (default.redis_client() if own_url in (None, url.configured_url) else _shared_client(own_url))
-
-
-@cache
-def _shared_client(own_url: str | None) -> Client:
-    """Django creates a backend for each thread and each async request. They share one connection pool."""
-    client = Client(own_url)
-    atexit.register(client.close)
-    return client
 
 
 def is_own_backend(alias: str) -> bool:

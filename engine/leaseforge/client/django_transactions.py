@@ -13,8 +13,8 @@ from weakref import WeakKeyDictionary
 from asgiref.sync import AsyncToSync, SyncToAsync, sync_to_async
 from django.db import transaction
 
+from leaseforge.client.django_aliases import default_options
 from leaseforge.client.pending_jobs import PendingIndex, PendingJob, is_pending, store_pending
-from leaseforge.django.aliases import default_options
 from leaseforge.model.errors import LeaseforgeError, StoreUnavailable
 from leaseforge.tasks.django_connections import find_open_transaction, has_database
 

@@ -24,8 +24,8 @@ from leaseforge.observability.metrics import (
 from leaseforge_worker.monitoring.attempts import AttemptCounter
 
 CALLS = {
-    "claim": "Calls to Redis that claimed jobs; a call that also settled jobs counts in both",
-    "ack": "Calls to Redis that settled jobs; a call that also claimed jobs counts in both",
+    "claim": "Calls to Redis that claimed jobs; a call that also stored outcomes counts in both",
+    "ack": "Calls to Redis that stored the outcomes of attempts; a call that also claimed jobs counts in both",
     "heartbeat": "Calls to Redis that renewed leases",
     "sweep": "Calls to Redis that recovered jobs and made due jobs ready",
     "forward": "Calls to Redis that moved follow-up jobs to other queues",
@@ -115,7 +115,7 @@ def _now(now: Gauges) -> Iterator[Metric]:
     yield gauge("leaseforge_worker_slots", "Jobs this process can run at once", now.slots)
     yield gauge("leaseforge_active_workers", "Slots of this process that run a job now", now.running)
     yield gauge("leaseforge_worker_buffered_jobs", "Jobs claimed ahead that wait for a slot", now.buffered)
-    yield gauge("leaseforge_worker_held_jobs", "Claimed jobs of this process that are not settled", now.claimed)
+    yield gauge("leaseforge_worker_held_jobs", "Claimed jobs whose outcome Redis has not stored yet", now.claimed)
     yield gauge("leaseforge_worker_abandoned_attempts", "Abandoned attempts that still run", now.abandoned)
     yield gauge("leaseforge_worker_child_processes", "Child processes for isolated tasks", now.child_processes)
     yield gauge("leaseforge_worker_degraded", "1 while Redis cannot be reached", int(now.degraded))
@@ -139,7 +139,7 @@ def _since_start(metrics: WorkerMetrics) -> Iterator[Metric]:
     yield gauge("leaseforge_worker_longest_renewal_gap_seconds", gap, metrics.longest_gap_s)
     settled = CounterMetricFamily(
         "leaseforge_worker_settled_jobs",
-        "Accepted settlements of this process by the new state of the job",
+        "Outcomes of attempts that Redis has stored, by the new state of the job",
         labels=["state"],
     )
     for state, count in list(metrics.settled.items()):

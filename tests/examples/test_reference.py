@@ -40,7 +40,7 @@ def test_loop_of_the_task_rules_stops_at_a_safe_point_and_cleans_up(client, caps
 
 def test_step_rules(client, capsys):
     page = run_python("reference/steps.md")
-    names = ["ignores_result", "uses_result", "quote", "ship", "hold_seat"]
+    names = ["ignores_result", "uses_result", "quote", "ship", "reserve_seat"]
     jobs = {name: page[name].enqueue() for name in names}
     lowest = page["lowest_price"].enqueue(["acme", "globex"])
 

@@ -145,6 +145,17 @@ def test_the_speed_figures_are_those_of_the_performance_page() -> None:
         assert shown == row | {"Leaseforge, shipped Redis": synced["Leaseforge"]}
 
 
+def test_each_claim_of_right_by_default_names_its_tests() -> None:
+    claims = README.split("## Right by default")[1].split("\n## ")[0].split("\n- ")[1:]
+
+    assert claims
+    for claim in claims:
+        tests = re.findall(r"<!-- (\S+)::(test_\w+) -->", claim)
+        assert tests, claim
+        for path, name in tests:
+            assert f"def {name}(" in (ROOT / path).read_text(encoding="utf-8")
+
+
 def test_the_test_command_of_the_readme_is_the_one_ci_runs() -> None:
     [command] = re.findall(r"^make test\S*", README, re.MULTILINE)
 

@@ -135,7 +135,7 @@ def test_a_queued_job_with_a_payload_of_100_bytes_takes_at_most_700(
         ("record (`job:<id>`)", memory.record),
         ("payload (`job:<id>:in`)", memory.payload),
         ("place in `ready`", memory.place),
-        ("all, by which the server's memory grew", memory.used),
+        ("growth of the server's memory, with its own overhead", memory.used),
     ):
         assert row(name)[column] == pytest.approx(measured, rel=0.1), name
 

@@ -10,13 +10,12 @@ from typing import Annotated, Any, Final, NotRequired, Required, TypeVar, Union,
 
 import msgspec
 
-from leaseforge.model.payloads import is_model, is_root_model
+from leaseforge.model.payloads import BINARY_TYPES, is_model, is_root_model
 
 Path = Sequence[str | int | None]
 """The names and indexes that lead to a part of a value. None stands for a key of a dictionary."""
 MISSING: Final[Any] = inspect.Parameter.empty
 """No annotation. The items of a bare `dict` or `list` have none either."""
-BINARY_TYPES = (bytes, bytearray, memoryview)
 _ITEMS = object()
 _WRAPPERS = (Annotated, Final, Required, NotRequired)
 

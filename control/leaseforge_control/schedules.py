@@ -3,9 +3,9 @@
 from datetime import datetime
 from itertools import islice
 
+from leaseforge.common.times import from_unix_ms
 from leaseforge.features.schedules.firing import run_times
 from leaseforge.features.schedules.model import ScheduleInfo
-from leaseforge.model.schedule import from_unix_ms
 
 NEXT_RUNS = 5
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
-from leaseforge.model.schedule import from_unix_ms
+from leaseforge.common.times import from_unix_ms
 from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.access.queues import Queues, covers
 from leaseforge_auth.errors import NotPermitted, QueueNotPermitted

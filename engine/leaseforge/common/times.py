@@ -54,6 +54,11 @@ def format_duration(seconds: float) -> str:
     return next(f"{ms // size} {unit}" for unit, size in _UNITS_MS.items() if ms % size == 0) if ms else "0 s"
 
 
+def from_unix_ms(ms: int) -> datetime:
+    """Returns a Unix time in ms as a time in UTC."""
+    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=ms)
+
+
 def parse_local_time(text: str, zone: tzinfo | None, *, field: str = "time") -> datetime:
     """Returns `2030-01-31`, `2030-01-31 6:00` or `2030-01-31T06:00+01:00` in UTC. Raises BadInput for `field`.
 

@@ -14,6 +14,7 @@ from leaseforge.client import Client, eager_mode
 from leaseforge.client.django_aliases import check_options
 from leaseforge.client.django_transactions import find_transaction
 from leaseforge.client.pending_jobs import PendingJob, check_order
+from leaseforge.common.times import from_unix_ms
 from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times
 from leaseforge.django.adapter import adapt, new_result, task_job
 from leaseforge.django.clients import client_for
@@ -79,7 +80,7 @@ class Backend(BaseTaskBackend):
         return result
 
     def _note_stored(self, job: NewJob[Any], result: JobResult, stored: Stored) -> None:
-        job_id, created_at = stored.enqueued.id, datetime.fromtimestamp(stored.at_ms / 1000, UTC)
+        job_id, created_at = stored.enqueued.id, from_unix_ms(stored.at_ms)
         if job_id != job.id:  # the option `unique` found an earlier job
             with suppress(JobNotFound):
                 created_at = self.client.job(JobRef(job_id, job.queue, created=False)).created_at or created_at

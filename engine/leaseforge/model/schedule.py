@@ -13,6 +13,7 @@ from zoneinfo import ZoneInfo, available_timezones
 
 from cronsim import CronSim
 
+from leaseforge.common.times import from_unix_ms
 from leaseforge.common.typed_text import DASHES, unquote
 from leaseforge.model.cron import clean_cron, cron_problem, cron_warning, describe_cron
 from leaseforge.model.errors import BadInput, FieldProblem
@@ -151,11 +152,6 @@ def to_unix_ms(instant: object, field: str) -> int:
     if not isinstance(instant, datetime) or instant.tzinfo is None or not 1971 <= instant.year <= 2200:
         raise BadInput([FieldProblem(field, "must be a time with a time zone, from 1971 to 2200")])
     return (to_plain_date(instant) - from_unix_ms(0)) // timedelta(milliseconds=1)
-
-
-def from_unix_ms(ms: int) -> datetime:
-    """Returns a Unix time in ms as a time in UTC."""
-    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=ms)
 
 
 def _zone(name: Any) -> tzinfo:

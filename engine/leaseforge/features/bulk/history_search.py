@@ -7,10 +7,10 @@ a search after it has searched Redis, and waits for it.
 import asyncio
 import secrets
 from contextlib import suppress
-from datetime import UTC, datetime
 
 import structlog
 
+from leaseforge.common.times import from_unix_ms
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.core.queries.search_fields import read_declared_fields
 from leaseforge.features.bulk.calls import OPEN, collect_history_call, list_operations_call, report_history_call
@@ -87,7 +87,7 @@ async def _collect(store: Store, dsn: str, operation: BulkOperation) -> str:
             declared=declared,
             queues=queues,
             states=request.history_states,
-            ended_by=datetime.fromtimestamp(operation.as_of_ms / 1000, UTC),
+            ended_by=from_unix_ms(operation.as_of_ms),
         ):
             query, states = request.query_in(queue), request.history_states
             matcher = pack_matcher(query, now_ms=operation.as_of_ms, declared=declared, states=states)

@@ -8,9 +8,10 @@ from typing import Any
 
 import click
 
+from leaseforge.common.text import plural
 from leaseforge.features.bulk.reasons import RUNNING_ADVICE, describe_refusal, describe_running, describe_skips
 from leaseforge_cli.api_client.client import ApiClient, printable
-from leaseforge_cli.api_client.output import confirm, count_of, progress_bar
+from leaseforge_cli.api_client.output import confirm, progress_bar
 from leaseforge_cli.exit_codes import CommandFailed
 
 POLL_INTERVAL_S = 0.2
@@ -34,7 +35,7 @@ def run_bulk_operation(client: ApiClient, request: Mapping[str, Any], *, yes: bo
     for warning in operation["warnings"]:
         click.echo(printable(f"warning: {warning}"), err=True)
     try:
-        confirm(f"{request['action'].capitalize()} {count_of(total, 'job')}?", yes=yes or not total)
+        confirm(f"{request['action'].capitalize()} {plural(total, 'job')}?", yes=yes or not total)
     except (CommandFailed, click.Abort):
         client.post(f"{path}/abort")
         raise
@@ -45,12 +46,12 @@ def run_bulk_operation(client: ApiClient, request: Mapping[str, Any], *, yes: bo
 def print_result(operation: Any, *, done: str) -> None:
     """Prints the counts, with `done` as the verb. Raises CommandFailed if matching jobs remain."""
     counts, state = operation["counts"], operation["state"]
-    click.echo(f"{done} {counts['done']:,} of {count_of(counts['total'], 'job')}")
+    click.echo(f"{done} {counts['done']:,} of {plural(counts['total'], 'job')}")
     skipped, by_reason = counts["skipped"], operation["changed_by_reason"]
     for reason, count in describe_skips(skipped["changed"], by_reason, skipped["gone"]).items():
-        click.echo(printable(f"skipped {count_of(count, 'job')}: {reason}"))
+        click.echo(printable(f"skipped {plural(count, 'job')}: {reason}"))
     problems = [
-        f"{count_of(count, 'job')} not {done} ({kind}): {describe_refusal(kind)}"
+        f"{plural(count, 'job')} not {done} ({kind}): {describe_refusal(kind)}"
         for kind, count in counts["failed"].items()
     ]
     if state != "done":

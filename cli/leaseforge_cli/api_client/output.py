@@ -141,11 +141,6 @@ def duration(seconds: float | None) -> str:
     return f"{int(seconds)}s"
 
 
-def count_of(count: int, noun: str) -> str:
-    """`1 job`, `2 jobs`."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
-
-
 def is_interactive() -> bool:
     """Returns whether the input is a terminal."""
     return sys.stdin.isatty()

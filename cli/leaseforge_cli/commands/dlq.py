@@ -4,6 +4,7 @@ import uuid
 
 import click
 
+from leaseforge.common.text import plural
 from leaseforge.model import limits
 from leaseforge.model.query import JobQuery
 from leaseforge_cli.api_client.bulk import print_result, run_bulk_operation
@@ -12,7 +13,6 @@ from leaseforge_cli.api_client.output import (
     Columns,
     ago,
     confirm,
-    count_of,
     erase_option,
     for_each,
     ids_argument,
@@ -130,7 +130,7 @@ def retry(ids: tuple[str, ...], group: str | None, queue: str | None, rate: int 
 @yes_option
 def delete(ids: tuple[str, ...], reason: str | None, yes: bool) -> int:
     """Delete dead jobs. They can be restored for 24 hours."""
-    confirm(f"Delete {count_of(len(ids), 'dead job')}?", yes=yes)
+    confirm(f"Delete {plural(len(ids), 'dead job')}?", yes=yes)
     with api_client() as client:
         return for_each(ids, lambda id_: client.delete(f"dlq/{segment(id_)}", reason=reason), done="deleted")
 
@@ -146,7 +146,7 @@ def purge(queue: str | None, reason: str | None, yes: bool, erase: bool, as_json
     with api_client() as client:
         dead = client.get("dlq", limit=1, queue=queue)
         place = queue or "all queues"
-        confirm(f"Delete {count_of(dead['total'], 'dead job')} of {place}{' for good' if erase else ''}?", yes=yes)
+        confirm(f"Delete {plural(dead['total'], 'dead job')} of {place}{' for good' if erase else ''}?", yes=yes)
         body = {"frozen": dead["frozen"], "erase": erase} | ({} if reason is None else {"reason": reason})
         answer = client.post("dlq/purge", body, queue=queue)
     print_purge(answer, as_json=as_json)

@@ -10,12 +10,13 @@ from typing import IO
 import click
 import msgspec
 
+from leaseforge.common.text import plural
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import ResultCode
 from leaseforge_cli.api_client.client import ApiClient, api_client, printable
 from leaseforge_cli.api_client.files import open_input, read_lines
-from leaseforge_cli.api_client.output import count_of, progress_bar
+from leaseforge_cli.api_client.output import progress_bar
 from leaseforge_cli.commands.import_file import MAX_LINE_LENGTH, is_future, read_job, read_objects
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 from leaseforge_control.jobs.exported_job import DELETED_BEFORE, ExportedJob, import_job
@@ -49,7 +50,7 @@ def import_jobs(file: str, skip_masked: bool) -> int:
         checked.seek(0)
         outcomes = _send_jobs(client, checked, total)
     repeated = f"; {outcomes[ResultCode.DUPLICATE]:,} imported before" if outcomes[ResultCode.DUPLICATE] else ""
-    click.echo(f"imported {outcomes[ResultCode.CREATED]:,} of {count_of(total, 'job')}{repeated}")
+    click.echo(f"imported {outcomes[ResultCode.CREATED]:,} of {plural(total, 'job')}{repeated}")
     return ExitCode.CONFLICT if outcomes[ResultCode.REFUSED] else ExitCode.OK
 
 
@@ -79,9 +80,9 @@ def _check_lines(lines: Iterable[str], checked: IO[bytes], *, skip_masked: bool)
             total += 1
     for message, count in warnings.items():
         if count > MAX_PROBLEMS:
-            click.echo(printable(f"{count_of(count - MAX_PROBLEMS, 'more line')}: warning: {message}"), err=True)
+            click.echo(printable(f"{plural(count - MAX_PROBLEMS, 'more line')}: warning: {message}"), err=True)
     if invalid:
-        raise CommandFailed(f"nothing was imported: {count_of(invalid, 'invalid line')}{advice}", ExitCode.USAGE)
+        raise CommandFailed(f"nothing was imported: {plural(invalid, 'invalid line')}{advice}", ExitCode.USAGE)
     return total
 
 
@@ -94,7 +95,7 @@ def _send_jobs(client: ApiClient, checked: IO[bytes], total: int) -> Counter[str
             try:
                 results = client.post("jobs/import", {"jobs": list(jobs.values())})["results"]
             except CommandFailed as error:
-                done = f"stopped at line {min(jobs)}, after {outcomes.total():,} of {count_of(total, 'job')}"
+                done = f"stopped at line {min(jobs)}, after {outcomes.total():,} of {plural(total, 'job')}"
                 advice = f": {_ADVICE[error.code]}" if error.code in _ADVICE else ""
                 raise CommandFailed(f"{error}; {done}{advice}", error.code) from error
             for (number, job), result in zip(jobs.items(), results, strict=True):
@@ -110,12 +111,12 @@ def _send_jobs(client: ApiClient, checked: IO[bytes], total: int) -> Counter[str
         _print_restore_commands(list(dict.fromkeys(deleted)))
     if due_times:
         last = max(due_times).astimezone(UTC)
-        click.echo(f"{count_of(len(due_times), 'job')} scheduled, the last for {last:%Y-%m-%d %H:%M} UTC", err=True)
+        click.echo(f"{plural(len(due_times), 'job')} scheduled, the last for {last:%Y-%m-%d %H:%M} UTC", err=True)
     return outcomes
 
 
 def _print_restore_commands(ids: Sequence[str]) -> None:
-    click.echo(f"To restore {count_of(len(ids), 'deleted job')}, run:", err=True)
+    click.echo(f"To restore {plural(len(ids), 'deleted job')}, run:", err=True)
     for start in range(0, len(ids), _IDS_IN_COMMAND):
         click.echo(printable(f"  leaseforge jobs restore {' '.join(ids[start : start + _IDS_IN_COMMAND])}"), err=True)
     click.echo("A job that was dead is then dead again. To run it, use `leaseforge jobs retry` with its id.", err=True)

@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from leaseforge.common.text import plural
 from leaseforge.features.bulk.model import BulkAction
 from leaseforge.model import limits
 from leaseforge.model.query import STATE_NAMES
@@ -16,7 +17,6 @@ from leaseforge_cli.api_client.output import (
     SettingType,
     ago,
     confirm,
-    count_of,
     erase_option,
     for_each,
     ids_argument,
@@ -81,7 +81,7 @@ def list_jobs(limit: int, as_json: bool, **filters: Any) -> None:
 
 def _describe_argument_search(page: dict[str, Any]) -> str:
     searched, selected = page["searched"], page["of"]
-    extent = f"{searched:,} of {count_of(selected, 'job')}" if page["next"] and selected else count_of(searched, "job")
+    extent = f"{searched:,} of {plural(selected, 'job')}" if page["next"] and selected else plural(searched, "job")
     skipped = f"; skipped {page['skipped']:,} with a payload over 64 KiB" if page["skipped"] else ""
     return f"searched the arguments of {extent}{skipped}"
 
@@ -179,7 +179,7 @@ def requeue(ids: tuple[str, ...], reason: str | None, from_step: int | str | Non
 @yes_option
 def cancel(ids: tuple[str, ...], reason: str | None, yes: bool) -> int:
     """Cancel waiting and delayed jobs, and ask running jobs to stop."""
-    confirm(f"Cancel {count_of(len(ids), 'job')}?", yes=yes)
+    confirm(f"Cancel {plural(len(ids), 'job')}?", yes=yes)
     return _act(ids, "cancel", reason, done="is cancelled, or stops soon if it was running")
 
 
@@ -190,7 +190,7 @@ def cancel(ids: tuple[str, ...], reason: str | None, yes: bool) -> int:
 @erase_option
 def delete(ids: tuple[str, ...], reason: str | None, yes: bool, erase: bool) -> int:
     """Delete jobs that are not running. They can be restored for 24 hours."""
-    confirm(f"Delete {count_of(len(ids), 'job')}{' for good' if erase else ''}?", yes=yes)
+    confirm(f"Delete {plural(len(ids), 'job')}{' for good' if erase else ''}?", yes=yes)
     with api_client() as client:
         return for_each(
             ids, lambda id_: client.delete(f"jobs/{segment(id_)}", reason=reason, erase=erase or None), done="deleted"

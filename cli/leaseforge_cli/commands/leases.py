@@ -6,12 +6,12 @@ from typing import Any
 
 import click
 
+from leaseforge.common.text import plural
 from leaseforge_cli.api_client.client import api_client, printable, segment
 from leaseforge_cli.api_client.output import (
     Columns,
     ago,
     confirm,
-    count_of,
     duration,
     for_each,
     ids_argument,
@@ -83,7 +83,7 @@ def stack(job_id: str, as_json: bool) -> None:
 @yes_option
 def restart(ids: tuple[str, ...], reason: str | None, yes: bool) -> int:
     """End the leases of running jobs and queue them again, without counting a failure."""
-    confirm(f"Restart {count_of(len(ids), 'job')}? The old attempts may run on.", yes=yes)
+    confirm(f"Restart {plural(len(ids), 'job')}? The old attempts may run on.", yes=yes)
     with api_client() as client:
         return for_each(
             ids,

@@ -10,6 +10,7 @@ from collections.abc import Callable
 import click
 
 from leaseforge.common.config import EngineSettings, read_settings, seconds
+from leaseforge.common.text import plural
 from leaseforge.features.journal.settings import JournalSettings
 from leaseforge.features.migrations.conversion import Conversion, MigrationFailed
 from leaseforge.features.migrations.runner import (
@@ -21,7 +22,7 @@ from leaseforge.features.migrations.runner import (
 )
 from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge.store.sync_store import SyncStore, connect_sync
-from leaseforge_cli.api_client.output import SettingType, confirm, count_of, is_interactive
+from leaseforge_cli.api_client.output import SettingType, confirm, is_interactive
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 REDIS_RETRY_S = 30.0
@@ -114,7 +115,7 @@ class _Progress:
 
     def _print(self, conversion: Conversion, suffix: str) -> None:
         position = f"[{self._conversions.index(conversion) + 1}/{len(self._conversions)}]"
-        self._say(f"{position} {conversion.description}: {count_of(self._count, conversion.unit)}{suffix}")
+        self._say(f"{position} {conversion.description}: {plural(self._count, conversion.unit)}{suffix}")
         self._printed_at = time.monotonic()
 
 

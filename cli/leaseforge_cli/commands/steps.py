@@ -7,6 +7,7 @@ from typing import Any
 import click
 import msgspec
 
+from leaseforge.common.text import plural
 from leaseforge.model.steps import MAX_STEPS, MAX_VALUE_BYTES
 from leaseforge_cli.api_client.client import api_client, printable, segment
 from leaseforge_cli.api_client.files import read_json
@@ -15,7 +16,6 @@ from leaseforge_cli.api_client.output import (
     SettingType,
     ago,
     confirm,
-    count_of,
     duration,
     for_each,
     ids_argument,
@@ -109,7 +109,7 @@ def reject(ids: tuple[str, ...], step: int | None, reason: str | None) -> int:
 @yes_option
 def skip(ids: tuple[str, ...], step: int | None, reason: str | None, yes: bool) -> int:
     """End the waits of jobs now. Except at a sleep, the task gets StepTimeout."""
-    confirm(f"Skip the wait of {count_of(len(ids), 'job')}?", yes=yes)
+    confirm(f"Skip the wait of {plural(len(ids), 'job')}?", yes=yes)
     return _answer(ids, step, "skip", {"reason": reason}, done="no longer waits")
 
 

@@ -3,13 +3,13 @@
 import click
 
 from leaseforge.common.config import seconds
+from leaseforge.common.text import plural
 from leaseforge_cli.api_client.client import ApiClient, api_client, api_credentials, printable, segment
 from leaseforge_cli.api_client.output import (
     Columns,
     SettingType,
     ago,
     confirm,
-    count_of,
     for_each,
     ids_argument,
     json_option,
@@ -76,7 +76,7 @@ def replace(token_id: str, expires: float | None, reason: str | None, as_json: b
 @yes_option
 def revoke(ids: tuple[str, ...], reason: str | None, yes: bool) -> int:
     """Revoke API tokens. They stop working at once."""
-    confirm(f"Revoke {count_of(len(ids), 'token')}?", yes=yes)
+    confirm(f"Revoke {plural(len(ids), 'token')}?", yes=yes)
     with api_client() as client:
         return for_each(
             ids, lambda token_id: client.delete(f"tokens/{segment(token_id)}", reason=reason), done="revoked"

@@ -8,10 +8,11 @@ from typing import Any, TypeVar
 import click
 
 from leaseforge.common.config import read_settings
+from leaseforge.common.text import plural
 from leaseforge.model import limits
 from leaseforge.model.errors import FieldProblem, SettingsError
 from leaseforge.store.async_store import Store, connect
-from leaseforge_cli.api_client.output import count_of, duration, json_option, print_fields, print_json, print_table
+from leaseforge_cli.api_client.output import duration, json_option, print_fields, print_json, print_table
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_cli.journal.settings import JournalCommandSettings
 
@@ -131,7 +132,7 @@ def status(as_json: bool) -> int:
             {
                 "journal": "on" if state.is_enabled else "off",
                 "when full": f"{state.when_full} new jobs at {state.max_entries:,} changes" if state.is_enabled else "",
-                "behind": f"{duration(state.behind_s)}, {count_of(state.waiting, 'change')}",
+                "behind": f"{duration(state.behind_s)}, {plural(state.waiting, 'change')}",
                 "last copy": state.copied_at,
                 "postgres": state.error or "ok",
             }
@@ -150,7 +151,7 @@ def reconcile() -> None:
     from leaseforge.features.journal.reconcile import reconcile as restore_lost_jobs  # needs the extra `postgres`
 
     result = _run(restore_lost_jobs)
-    click.echo(f"restored {count_of(result.restored, 'job')}, compared {count_of(result.queues, 'queue')}")
+    click.echo(f"restored {plural(result.restored, 'job')}, compared {plural(result.queues, 'queue')}")
 
 
 def _settings() -> JournalCommandSettings:

@@ -52,7 +52,7 @@ async def read_task_defaults(store: Store, job_type: str, queue: str, *, is_sche
 def _list_facts(task: TaskOptions, *, is_schedule: bool) -> Iterator[tuple[str, str]]:
     if task.priority:
         yield "Priority", str(task.priority)
-    key_limit = 1 if task.ordered else task.key_limit
+    key_limit = task.effective_key_limit
     if key_limit or task.key not in (None, Computed()):
         yield "Key", _describe(task.key)
     if key_limit:

@@ -115,10 +115,10 @@ def import_job(job: ExportedJob, *, created_by: str | None, prefix: str = "") ->
             tags=job.tags,
             at=job.due_at,
             max_attempts=job.max_attempts,
-            timeout_ms=_ms(job.timeout_seconds),
-            backoff_base_ms=_ms(job.retry_delay_seconds),
-            backoff_cap_ms=_ms(job.max_retry_delay_seconds),
-            keep_result_ms=_ms(job.keep_result_seconds),
+            timeout_ms=to_ms(job.timeout_seconds),
+            backoff_base_ms=to_ms(job.retry_delay_seconds),
+            backoff_cap_ms=to_ms(job.max_retry_delay_seconds),
+            keep_result_ms=to_ms(job.keep_result_seconds),
             unique_key=job.unique_key,
             unique_ttl_ms=round((job.unique_ttl_seconds or _DAY_S) * 1000),
             key=job.key,
@@ -151,7 +151,3 @@ def _payload(job: ExportedJob) -> bytes:
     if len(job.payload) <= limits.MAX_PAYLOAD_BYTES:  # `new_job` refuses a larger one
         check_json_depth(bytes(job.payload), "payload")
     return bytes(job.payload)
-
-
-def _ms(seconds: float | None) -> int | None:
-    return None if seconds is None else to_ms(seconds)

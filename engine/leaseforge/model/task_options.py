@@ -75,6 +75,11 @@ class TaskOptions(msgspec.Struct, frozen=True, omit_defaults=True):
     allowed_queues: tuple[str, ...] = ()
     """The patterns of the worker's guards that allow the task in other queues."""
 
+    @property
+    def effective_key_limit(self) -> int | None:
+        """How many of its jobs with one key may run at once."""
+        return 1 if self.ordered else self.key_limit
+
 
 class VersionState(IntEnum):
     """The state of the workers that have one version of the tasks. A lower one takes precedence."""

@@ -72,9 +72,8 @@ def _find_opened(rule: AlertRule, records: Sequence[IncidentRecord], now: dateti
     for record in sorted(records, key=lambda record: (not record.incident.is_critical, record.opened_at)):
         incident = record.incident
         is_own_failure = (incident.kind, incident.subject) == (ALERT_FAILING, rule.name)
-        if not (record.id in rule.announced or record.is_muted or is_own_failure) and rule.filter.matches(
-            incident, now
-        ):
+        is_left_out = record.id in rule.announced or record.is_muted or is_own_failure
+        if not is_left_out and rule.filter.matches(incident, now):
             yield _describe(record)
 
 

@@ -77,7 +77,7 @@ class TaskOptions(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def effective_key_limit(self) -> int | None:
-        """How many of its jobs with one key may run at once."""
+        """The number of its jobs with one key that may run at once."""
         return 1 if self.ordered else self.key_limit
 
 

@@ -139,6 +139,7 @@ async def test_all_mistakes_are_shown_at_once_and_the_input_stays(operator: Visi
         ({"payload": ""}, "The payload is empty"),
         ({"payload": '{"password": "••••••"}'}, "not a known masked value"),
         ({"payload": '"' + "x" * 300_000 + '"'}, "At most 256.0 KiB"),
+        ({"tags": "order:7, token:[masked]"}, "send the real value"),
         ({"queue": "sys"}, "'sys' is reserved."),
         ({"type": "<script>\u0007"}, "Must have printable characters only, not U+0007."),
         ({"at": "9999-12-31T23:59:59"}, "Must be within 10 years."),

@@ -7,7 +7,7 @@ from typing import Literal
 
 import msgspec
 
-from leaseforge_control.masking import item_name
+from leaseforge.common.redaction import item_name
 
 _TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"|[{}\[\],:]|[^\s{}\[\],:"]+')
 _NEXT_BRACKET = re.compile(r'(?:[^"{}\[\]]++|"(?:[^"\\]++|\\.)*+")*+(.)')

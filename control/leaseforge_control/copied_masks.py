@@ -6,10 +6,10 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.common.redaction import MASK
+from leaseforge.common.redaction import MASK, item_name
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_control.exact_json import decode_exactly
-from leaseforge_control.masking import ANY_MASK, is_copied_mask, item_name, masked_json, shown
+from leaseforge_control.masking import ANY_MASK, is_copied_mask, masked_json, shown
 
 _MASK_WORD = b"masked"
 _NOT_JSON = (ValueError, msgspec.DecodeError, RecursionError)

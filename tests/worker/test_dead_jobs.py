@@ -148,6 +148,7 @@ def timed(function):
 def connect(login, settings):
     sentry_sdk.add_breadcrumb(message=f"GET /orders?api_key={settings['api_key']}")
     sentry_sdk.set_extra("settings", settings)
+    short, other = ["mysql", "--password", "pw" + "!3"], settings["command"][-1]
     sentry_sdk.capture_message("connecting")
     try:
         raise OSError(f"refused api_key={settings['api_key']}")
@@ -171,6 +172,7 @@ async def test_no_secret_reaches_sentry(store, redis_url, processes, tmp_path: P
     use_sdk(version, tmp_path)
     (tmp_path / "shop.py").write_text(SENTRY_SETUP + SECRETS)
     arguments = {"user": "ada", "password": "canary-1", "settings": {"api_key": "canary-2", "region": "eu"}}
+    arguments["settings"]["command"] = ["mysql", "--password", "canary-3"]
     await enqueue(store, *(new_job(name, arguments) for name in ("thread", "coroutine", "isolated")))
     env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off", "LOG_EVENTS": "1"}
 
@@ -184,6 +186,7 @@ async def test_no_secret_reaches_sentry(store, redis_url, processes, tmp_path: P
     variables = dead["exception"]["values"][-1]["stacktrace"]["frames"][-1]["vars"]
     assert (variables["login"], variables["settings"]["region"]) == (["'ada'", "'[masked]'"], "'eu'")
     assert "canary" not in json.dumps(events)
+    assert "pw!3" not in json.dumps(events)
 
 
 @pytest.mark.parametrize("log_events", [False, True], ids=["default", "with events from logging"])

@@ -4,6 +4,7 @@ import re
 import string
 from collections.abc import Callable, Mapping, MutableMapping
 from functools import lru_cache
+from itertools import pairwise
 from typing import Any
 
 from leaseforge.common.text import truncate
@@ -32,9 +33,14 @@ def is_secret(name: str, value: Any) -> bool:
     return is_secret_name and not (is_of_tokens and isinstance(value, int | float))
 
 
-def is_secret_option(argument: str) -> bool:
+def _is_secret_option(argument: str) -> bool:
     """Returns whether a secret follows this argument of a command, as after `--password`."""
     return bool(_SECRET_OPTION.fullmatch(argument)) and is_secret(argument, MASK)
+
+
+def item_name(list_name: str, previous: Any) -> str:
+    """Returns the name of a list's item: an option in front of it, as in `["--password", "x"]`, or that of the list."""
+    return previous if isinstance(previous, str) and previous[:2] == "--" and _is_secret_option(previous) else list_name
 
 
 def _classify_name(name: str) -> tuple[bool, bool]:
@@ -159,7 +165,7 @@ def redacted_text(text: str) -> str:
     if any(sign in folded for sign in _SIGNS):  # in a long text, this is faster than `_ANY_SIGN`
         text = _BY_LOOK.sub(lambda found: f"{found['scheme'] or ''}{MASK}", text)
     text = _IN_URL.sub(rf"\g<start>{MASK}", text)
-    text = _OPTION.sub(lambda found: found["start"] + MASK if is_secret_option(found["name"]) else found[0], text)
+    text = _OPTION.sub(lambda found: found["start"] + MASK if _is_secret_option(found["name"]) else found[0], text)
     text = _CARD.sub(lambda found: MASK if _is_card(found[0]) else found[0], text)
     if "=" not in text and ":" not in text:
         return text
@@ -218,7 +224,7 @@ def _redacted(name: str, value: Any, depth: int) -> Any:
     if isinstance(value, Mapping):
         return {str(key): _redacted(str(key), item, depth + 1) for key, item in value.items()}
     if isinstance(value, list | tuple | set | frozenset):
-        return [_redacted("", item, depth + 1) for item in value]
+        return [_redacted(item_name("", previous), item, depth + 1) for previous, item in pairwise([None, *value])]
     return redacted_text(str(value))
 
 

@@ -1,15 +1,17 @@
 """Masks the secrets in the Sentry events of a job. Sentry's own filter reads only the names of variables."""
 
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from traceback import walk_stack
 from typing import Any
 
-from leaseforge.common.redaction import MASK, is_secret, redacted_text
+from leaseforge.common.redaction import MASK, is_secret, item_name, redacted_text
 from leaseforge.model.payloads import decode_result
 
 _TEXT_FIELDS = ("logentry", "message", "breadcrumbs", "extra")
 _OWN_PACKAGES = ("leaseforge", "leaseforge_worker")
+_QUOTES = "'\""
+"""The SDK sends the `repr` of a string."""
 _MAX_DEPTH = 10
 _MIN_SECRET_LENGTH = 6
 """A shorter value would also be found in harmless text."""
@@ -55,15 +57,22 @@ def _attach_stack(event: dict[str, Any]) -> None:
 
 def _find_secrets(name: str, value: object, depth: int = 0) -> Iterator[str]:
     if isinstance(value, str):
-        text = value.strip("'\"")  # the SDK sends the `repr` of a string
+        text = value.strip(_QUOTES)
         if len(text) >= _MIN_SECRET_LENGTH and is_secret(name, text):
             yield text
     elif isinstance(value, Mapping) and depth < _MAX_DEPTH:
         for key, item in value.items():
             yield from _find_secrets(str(key), item, depth + 1)
     elif isinstance(value, list) and depth < _MAX_DEPTH:
-        for item in value:
-            yield from _find_secrets(name, item, depth + 1)
+        for own_name, item in _name_items(name, value):
+            yield from _find_secrets(own_name, item, depth + 1)
+
+
+def _name_items(list_name: str, items: Iterable[object]) -> Iterator[tuple[str, object]]:
+    previous = None
+    for item in items:
+        yield item_name(list_name, previous), item
+        previous = item.strip(_QUOTES) if isinstance(item, str) else None
 
 
 def _mask(name: str, value: object, secrets: Sequence[str], depth: int = 0) -> object:
@@ -72,7 +81,7 @@ def _mask(name: str, value: object, secrets: Sequence[str], depth: int = 0) -> o
     if isinstance(value, Mapping):
         return {key: _mask(str(key), item, secrets, depth + 1) for key, item in value.items()}
     if isinstance(value, list | tuple | set | frozenset):
-        return [_mask("", item, secrets, depth + 1) for item in value]
+        return [_mask(own_name, item, secrets, depth + 1) for own_name, item in _name_items("", value)]
     text = original = value if isinstance(value, str) else _describe(value)
     for secret in secrets:
         text = text.replace(secret, MASK)

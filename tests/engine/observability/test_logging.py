@@ -147,6 +147,7 @@ def test_secrets_and_payloads_are_left_out_wherever_they_stand(capsys: pytest.Ca
         payload={"anything": "canary"},
         result="canary",
         raw=b"canary",
+        command=["mysql", "--password", "canary"],
         error="cannot reach rediss://leaseforge:canary@redis:6379/0",
         said="Authorization: Bearer canary-canary",
         max_tokens=400,

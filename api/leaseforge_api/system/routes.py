@@ -65,7 +65,7 @@ async def health(request: Request[Any, Any, Any], store: StoreDep, live: NamedDe
     started = time.perf_counter()
     await store.ping()
     latency_ms = round((time.perf_counter() - started) * 1000, 2)
-    redis = redis_health(await store.info(), latency_ms=latency_ms)
+    redis = redis_health(await store.infos(), latency_ms=latency_ms)
     progress = request.app.state.journal
     error = progress.error if progress is not None else ""
     journal = journal_health(await store.run(read_journal_lag()), error=error)

@@ -1,12 +1,12 @@
 """Response types for the state of the system."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from msgspec import UNSET, Struct, UnsetType
 
 from leaseforge.features.journal.lag import JournalLag
-from leaseforge.store.server_report import used_memory
+from leaseforge.store.server_report import find_fullest, used_memory
 from leaseforge_control.incidents.model import Incident
 
 
@@ -51,7 +51,10 @@ class Health(Struct, frozen=True):
 
 
 class RedisHealth(Struct, frozen=True):
-    """State of Redis; in a cluster, of the first primary. `memory_limit_bytes` is null without a limit."""
+    """State of Redis; in a cluster, of the fullest primary. `memory_limit_bytes` is null without a limit.
+
+    `appendonly` and `maxmemory_policy` show an unsafe setting if any primary has one.
+    """
 
     version: str
     latency_ms: float
@@ -108,16 +111,18 @@ def finding(incident: Incident) -> Finding:
     return Finding(incident.key, incident.kind, detail, incident.queue or None, incident.worker or None)
 
 
-def redis_health(info: Mapping[str, Any], *, latency_ms: float) -> RedisHealth:
-    """Reads the relevant values of INFO. Missing values count as healthy."""
+def redis_health(infos: Sequence[Mapping[str, Any]], *, latency_ms: float) -> RedisHealth:
+    """Reads the relevant values of each primary's INFO. Missing values count as healthy."""
+    info = find_fullest(infos)
+    policies = {str(each.get("maxmemory_policy", "noeviction")) for each in infos}
     return RedisHealth(
         version=str(info.get("redis_version", "unknown")),
         latency_ms=latency_ms,
         memory_bytes=used_memory(info),
         memory_limit_bytes=_int(info.get("maxmemory")) or None,
         clients=_int(info.get("connected_clients")),
-        appendonly=str(info.get("aof_enabled", "1")) != "0",
-        maxmemory_policy=str(info.get("maxmemory_policy", "noeviction")),
+        appendonly=all(str(each.get("aof_enabled", "1")) != "0" for each in infos),
+        maxmemory_policy=min(policies - {"noeviction"}, default="noeviction"),
     )
 
 

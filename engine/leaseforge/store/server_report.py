@@ -236,6 +236,11 @@ def used_memory(info: Mapping[str, Any]) -> int:
     return _int_field(info, "used_memory") - _int_field(info, "mem_not_counted_for_evict")
 
 
+def find_fullest(infos: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
+    """Returns the reply of INFO with the largest used share of `maxmemory`, or without limits the most used memory."""
+    return max(infos, key=lambda info: (_memory(info).share or 0, used_memory(info)))
+
+
 def _memory(info: Mapping[str, Any]) -> Memory:
     return Memory(
         used=used_memory(info),

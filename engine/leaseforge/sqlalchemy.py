@@ -6,12 +6,14 @@ import asyncio
 import logging
 import sys
 from typing import TYPE_CHECKING, Any
-from weakref import WeakKeyDictionary, WeakSet
+from weakref import WeakKeyDictionary, WeakSet, ref
 
-from sqlalchemy import Connection, event, util
+from sqlalchemy import Connection, Engine, ExceptionContext, event, util
+from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, SessionTransaction, scoped_session
 
 from leaseforge.client.default import aenqueue_many, default_client
+from leaseforge.client.pending_jobs import has_failed_transaction, log_dropped
 from leaseforge.model.errors import BadInput, FieldProblem, LeaseforgeError
 from leaseforge.model.jobs import NewJob
 from leaseforge.tasks.step_writes import note_write
@@ -23,12 +25,18 @@ __all__ = ["enqueue_on_commit"]
 
 _ASYNCIO_EXTENSION = "sqlalchemy.ext.asyncio"
 """Used only if the program has imported it, because it needs greenlet."""
+_IN_FAILED_TRANSACTION = "25P02"
+"""The SQLSTATE of each statement that follows an error in a Postgres transaction."""
 _await = getattr(util, "await_", None) or util.await_only  # renamed in SQLAlchemy 2.1
 
 _pending: WeakKeyDictionary[SessionTransaction, list[NewJob[Any]]] = WeakKeyDictionary()
 _committed: WeakSet[SessionTransaction] = WeakSet()
 _connections: WeakKeyDictionary[SessionTransaction, WeakSet[Connection]] = WeakKeyDictionary()
 """Weak, so that a session that is never closed still returns its connections to the pool."""
+_outermost: WeakKeyDictionary[Connection, ref[SessionTransaction]] = WeakKeyDictionary()
+_had_error: WeakSet[Connection] = WeakSet()
+_rolled_back: WeakSet[Connection] = WeakSet()
+"""The connections whose commit Postgres has turned into a rollback."""
 _storing: set[asyncio.Task[object]] = set()
 
 
@@ -37,8 +45,9 @@ def enqueue_on_commit(
 ) -> None:
     """Stores a job with the default client after the session commits. Create the job with `task.job(...)`.
 
-    A rollback drops the job, and so does a rollback to a savepoint from before this call. Begins a transaction if the
-    session has none. With an `AsyncSession`, the commit awaits Redis and does not block the event loop.
+    A rollback drops the job, and so does a rollback to a savepoint from before this call. So does a commit that
+    Postgres rolls back after a caught error. Begins a transaction if the session has none. With an `AsyncSession`, the
+    commit awaits Redis and does not block the event loop.
 
     The commit raises the errors of `Client.enqueue_many`, but the transaction stays committed. The job is lost if the
     process dies between the commit and the write to Redis. This call raises only BadInput.
@@ -69,6 +78,44 @@ def _innermost_transaction(session: Session) -> SessionTransaction:
 @event.listens_for(Session, "after_begin")
 def _note_connection(_session: Session, transaction: SessionTransaction, connection: Connection) -> None:
     _connections.setdefault(transaction, WeakSet()).add(connection)
+    if not transaction.nested:
+        _outermost[connection] = ref(transaction)
+        _had_error.discard(connection)
+        _rolled_back.discard(connection)
+
+
+@event.listens_for(Engine, "handle_error")
+def _note_error(context: ExceptionContext) -> None:
+    if context.connection is not None:
+        _had_error.add(context.connection)
+
+
+@event.listens_for(Engine, "commit")
+def _note_silent_rollback(connection: Connection) -> None:
+    """Runs just before COMMIT. The session's `before_commit` is too early, because other hooks and a flush follow."""
+    transaction = _outermost.pop(connection, None)
+    if transaction is None or connection.invalidated:
+        return
+    if connection.dialect.driver == "asyncpg":
+        # The probe costs a round trip. After an error it is needed without jobs too: `after_commit` may add some.
+        has_jobs = (outermost := transaction()) is not None and outermost in _pending
+        has_failed = (has_jobs or connection in _had_error) and _refuses_statements(connection)
+    else:
+        has_failed = has_failed_transaction(connection.connection.driver_connection)
+    if has_failed:
+        _rolled_back.add(connection)
+
+
+def _refuses_statements(connection: Connection) -> bool:
+    """Asks Postgres whether the transaction has failed, because asyncpg does not show its status."""
+    try:
+        connection.exec_driver_sql("SELECT 1").close()
+    except DBAPIError as error:
+        if getattr(error.orig, "sqlstate", None) == _IN_FAILED_TRANSACTION:
+            return True
+        connection.invalidate()  # no COMMIT follows, and the pool would get the open transaction
+        raise
+    return False
 
 
 @event.listens_for(Session, "after_commit")
@@ -84,6 +131,10 @@ def _release_jobs(session: Session, transaction: SessionTransaction) -> None:
         return
     if transaction.nested:
         _pending.setdefault(_innermost_transaction(session), []).extend(jobs)
+        return
+    if connections and all(each in _rolled_back for each in connections):  # rows in another database need their jobs
+        for job in jobs:
+            log_dropped(job)
         return
     if any(isinstance(each, Connection) and each.in_transaction() for each in (session.bind, *connections)):
         # No Python warning, because test fixtures work this way and want the jobs.

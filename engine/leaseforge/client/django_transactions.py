@@ -14,14 +14,12 @@ from asgiref.sync import AsyncToSync, SyncToAsync, sync_to_async
 from django.db import transaction
 
 from leaseforge.client.django_aliases import default_options
-from leaseforge.client.pending_jobs import PendingIndex, PendingJob, is_pending, store_pending
+from leaseforge.client.pending_jobs import PendingIndex, PendingJob, has_failed_transaction, is_pending, store_pending
 from leaseforge.model.errors import LeaseforgeError, StoreUnavailable
 from leaseforge.tasks.django_connections import find_open_transaction, has_database
 
 T = TypeVar("T")
 
-_FAILED = 3
-"""The status of a Postgres transaction after an error, in both versions of psycopg."""
 _indexes: WeakKeyDictionary[Any, PendingIndex] = WeakKeyDictionary()
 
 
@@ -152,8 +150,7 @@ def _release_savepoint(connection: Any, savepoint: str) -> None:
 
 def _has_failed(connection: Any) -> bool:
     with connection.cursor() as cursor:
-        info = getattr(getattr(cursor, "connection", None), "info", None)
-    return getattr(info, "transaction_status", None) == _FAILED
+        return has_failed_transaction(getattr(cursor, "connection", None))
 
 
 def _remove_hooks(connection: Any, accepts: Callable[[_Hook], bool]) -> list[_Hook]:

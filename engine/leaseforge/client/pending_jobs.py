@@ -14,6 +14,8 @@ from leaseforge.observability import tracing
 from leaseforge.store.sync_store import SyncStore
 
 _log = logging.getLogger("leaseforge")
+_FAILED = 3
+"""The status of a Postgres transaction after an error, in both versions of psycopg."""
 _Key = tuple[str | None, ...]
 _numbers = itertools.count()
 _by_handle: dict[int, "PendingJob"] = {}
@@ -61,7 +63,17 @@ class PendingJob:
     def drop(self) -> None:
         """Forgets the job, unless it is stored."""
         if self.take():
-            _log.warning("job %s of type %s is dropped: its transaction was rolled back", self.job.id, self.job.type)
+            log_dropped(self.job)
+
+
+def log_dropped(job: NewJob) -> None:
+    """Logs that a rollback has dropped the job."""
+    _log.warning("job %s of type %s is dropped: its transaction was rolled back", job.id, job.type)
+
+
+def has_failed_transaction(driver_connection: object) -> bool:
+    """Returns whether psycopg has seen an error in its transaction. Postgres then rolls back a commit in silence."""
+    return getattr(getattr(driver_connection, "info", None), "transaction_status", None) == _FAILED
 
 
 class PendingIndex:

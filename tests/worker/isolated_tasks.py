@@ -200,6 +200,14 @@ def holds_on_with_children(ctx: Context, payload: str) -> None:
     re.fullmatch(r"(a+)+b", "a" * 40)
 
 
+@task
+def forks_the_worker(ctx: Context, payload: str) -> None:
+    """Not isolated. Its fork outlives the worker."""
+    if not os.fork():
+        _note(payload, str(os.getpid()))
+        time.sleep(600)
+
+
 @task(isolate=True)
 def comes_back_twice(ctx: Context) -> int:
     """A forked process that returns from the handler too."""

@@ -138,22 +138,54 @@ async def test_a_drain_waits_for_children_and_leaves_none(store: Store, redis_ur
         assert (job.state, job.releases, job.failures, job.recoveries) == (JobState.READY, 1, 0, 0)
 
 
-@pytest.mark.parametrize("name", ["has_children", "holds_on_with_children"])
-async def test_the_kernel_kills_the_child_processes_of_a_killed_worker(
-    store: Store, start: Callable[..., Process], tmp_path: Path, name: str
-) -> None:
-    worker = start()
+async def assert_all_end(pids: Sequence[int]) -> None:
+    try:
+        await eventually(lambda: not any(map(is_alive, pids)))
+    finally:
+        for pid in filter(is_alive, pids):
+            os.kill(pid, signal.SIGKILL)
+
+
+@pytest.mark.parametrize(
+    ("name", "process_count", "signals", "status"),
+    [
+        ("has_children", "1", [signal.SIGKILL], -signal.SIGKILL),
+        ("holds_on_with_children", "1", [signal.SIGKILL], -signal.SIGKILL),
+        ("has_children", "1", [signal.SIGTERM, signal.SIGINT], 130),
+        ("holds_on_with_children", "2", [signal.SIGTERM, signal.SIGINT], 130),
+    ],
+)
+async def test_a_forced_exit_ends_child_processes_and_their_programs(
+    store, start, tmp_path, name, process_count, signals, status
+):
+    worker = start(LEASEFORGE_WORKER_PROCESSES=process_count, LEASEFORGE_DRAIN_SECONDS="60")
     [job_id] = await enqueue(store, new_job(name, str(tmp_path / "began")))
-    child, *programs = await noted(tmp_path / "began")
-    assert is_alive(child)
+    pids = await noted(tmp_path / "began")
+    assert all(map(is_alive, pids))
 
-    worker.signal(signal.SIGKILL)
-    worker.wait()
+    for number in signals:
+        worker.signal(number)
+        if number == signal.SIGTERM:
+            worker.wait_for_output("worker_draining")
 
-    await eventually(lambda: not is_alive(child))
-    for pid in filter(is_alive, programs):  # programs that the task started may outlive it
-        os.kill(pid, signal.SIGKILL)
+    await assert_all_end(pids)
+    assert worker.wait() == status
     assert (await the_job(store, job_id)).state is JobState.RUNNING
+
+
+async def test_a_fork_of_a_killed_worker_keeps_no_program_of_an_isolated_task_alive(store, start, tmp_path):
+    worker = start()
+    await enqueue(store, new_job("holds_on_with_children", str(tmp_path / "began")))
+    pids = await noted(tmp_path / "began")
+    await enqueue(store, new_job("forks_the_worker", str(tmp_path / "forked")))
+    [fork] = await noted(tmp_path / "forked")
+
+    try:
+        assert all(map(is_alive, pids))
+        worker.signal(signal.SIGKILL)
+        await assert_all_end(pids)
+    finally:
+        os.kill(fork, signal.SIGKILL)
 
 
 async def test_a_stop_sent_to_the_worker_and_its_children_is_obeyed_by_the_worker(

@@ -17,8 +17,9 @@ from tests.worker.workers import ended, enqueue
 pytestmark = pytest.mark.slow
 
 LIKE_MACOS = """
-import os, resource, select, signal, socket, sys, time
+import fcntl, os, resource, select, signal, socket, sys, time
 MISSING = {
+    fcntl: "F_SETSIG",
     os: "waitid pidfd_open pipe2 eventfd memfd_create fdatasync sched_getaffinity getresuid posix_fadvise splice",
     resource: "prlimit RUSAGE_THREAD",
     select: "epoll",

@@ -18,6 +18,7 @@ from typing import Final, cast
 import msgspec
 
 from leaseforge.tasks.isolation import Isolation
+from leaseforge_worker.isolation.group_guard import GroupGuard
 from leaseforge_worker.isolation.protocol import (
     READ_BYTES,
     BadFrame,
@@ -91,6 +92,7 @@ class TaskProcess(asyncio.Protocol):
             self._dumps = on_error.enter_context(io.FileIO(our_dumps))
             always.callback(os.close, their_dumps)
             os.set_blocking(our_dumps, False)
+            self._guard = on_error.enter_context(contextlib.closing(GroupGuard()))
             descriptors = (theirs.fileno(), their_jobs.fileno(), their_dumps)
             self._process = subprocess.Popen(  # noqa: S603 -- the same interpreter
                 [sys.executable, "-c", _PROGRAM, *map(str, (*descriptors, os.getpid(), *sys.path))],
@@ -101,6 +103,7 @@ class TaskProcess(asyncio.Protocol):
                 start_new_session=True,
             )
             self.pid: Final = self._process.pid
+            self._guard.arm(self.pid)
             self._reaper = threading.Thread(target=self._reap, name=f"child-{self.pid}", daemon=True)
             try:
                 self._reaper.start()
@@ -196,6 +199,7 @@ class TaskProcess(asyncio.Protocol):
             returncode = self._process.wait()
             self._reaped = True
             self._dumps.close()
+            self._guard.close()
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(self._died, returncode)
 

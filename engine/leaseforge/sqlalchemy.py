@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, WeakSet, ref
 
 from sqlalchemy import Connection, Engine, ExceptionContext, event, util
-from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, SessionTransaction, scoped_session
 
 from leaseforge.client.default import aenqueue_many, default_client
@@ -107,14 +106,20 @@ def _note_silent_rollback(connection: Connection) -> None:
 
 
 def _refuses_statements(connection: Connection) -> bool:
-    """Asks Postgres whether the transaction has failed, because asyncpg does not show its status."""
+    """Asks Postgres whether the transaction has failed, because asyncpg does not show that.
+
+    Calls the driver itself, so that the program's listeners neither count the statement nor replace its error.
+    """
+    driver: Any = connection.connection.driver_connection
     try:
-        connection.exec_driver_sql("SELECT 1").close()
-    except DBAPIError as error:
-        if getattr(error.orig, "sqlstate", None) == _IN_FAILED_TRANSACTION:
+        if driver.is_in_transaction():
+            _await(driver.execute("SELECT 1"))
+    except BaseException as error:
+        if getattr(error, "sqlstate", None) == _IN_FAILED_TRANSACTION:
             return True
-        connection.invalidate()  # no COMMIT follows, and the pool would get the open transaction
-        raise
+        if not (isinstance(error, Exception) and driver.is_closed()):  # COMMIT reports a lost connection
+            connection.invalidate()  # no COMMIT follows, and the pool would get the open transaction
+            raise
     return False
 
 

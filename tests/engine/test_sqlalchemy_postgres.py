@@ -1,5 +1,6 @@
 """After a caught error, Postgres answers a commit with a rollback. `enqueue_on_commit` then drops its jobs."""
 
+import asyncio
 from contextlib import suppress
 
 import asyncpg
@@ -65,6 +66,11 @@ def catch_error_in_hook(session):
     event.listen(session, "before_commit", catch_error, once=True)
 
 
+def end_connection(session, postgres):
+    with psycopg.connect(postgres.dsn()) as other:
+        other.execute("SELECT pg_terminate_backend(%s, 10000)", [session.scalar(text("SELECT pg_backend_pid()"))])
+
+
 @pytest.mark.parametrize("fail", [catch_error, catch_error_of_driver, catch_error_in_hook])
 async def test_commit_after_a_caught_error_drops_the_jobs_of_that_transaction(run, fail, caplog):
     def work(session):
@@ -124,10 +130,60 @@ async def test_jobs_are_stored_if_another_database_of_the_session_commits(run):
 async def test_commit_on_a_lost_connection_raises_and_stores_no_job(run, postgres):
     def work(session):
         place(session, 1)
-        with psycopg.connect(postgres.dsn()) as other:
-            other.execute("SELECT pg_terminate_backend(%s, 10000)", [session.scalar(text("SELECT pg_backend_pid()"))])
+        end_connection(session, postgres)
         with pytest.raises(DBAPIError):
             session.commit()
+        session.close()
+
+    assert await run(work) == ([], [])
+
+
+async def test_listeners_see_only_the_statements_of_the_program(run):
+    def work(session):
+        statements = []
+        event.listen(session.connection(), "before_cursor_execute", lambda *args: statements.append(args[2]))
+        place(session, 1)
+        session.commit()
+        assert len(statements) == 1
+
+    assert await run(work) == ([1], [1])
+
+
+async def test_listener_that_translates_errors_does_not_break_the_next_transaction(run):
+    def translate(context):
+        raise LookupError from context.original_exception
+
+    def work(session):
+        event.listen(session.bind, "handle_error", translate)
+        with session.begin():
+            place(session, 1)
+            with suppress(LookupError):
+                insert(session, 1)
+        with session.begin():
+            place(session, 2)
+
+    assert await run(work) == ([2], [2])
+
+
+async def test_lost_connection_with_autocommit_keeps_the_jobs(run, postgres):
+    def work(session):
+        session.connection(execution_options={"isolation_level": "AUTOCOMMIT"})
+        place(session, 1)
+        end_connection(session, postgres)
+        session.commit()
+        session.bind.dispose()
+
+    assert await run(work) == ([1], [1])
+
+
+@pytest.mark.parametrize("run", ["asyncpg"], indirect=True)
+async def test_cancelled_commit_leaves_no_open_transaction_in_the_pool(run):
+    def work(session):
+        place(session, 1)
+        asyncio.current_task().cancel()
+        with pytest.raises(asyncio.CancelledError):
+            session.commit()
+        asyncio.current_task().uncancel()
         session.close()
 
     assert await run(work) == ([], [])

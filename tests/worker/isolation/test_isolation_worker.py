@@ -2,6 +2,7 @@
 
 import json
 import os
+import resource
 import signal
 import sys
 from collections.abc import Callable, Sequence
@@ -228,3 +229,18 @@ def test_a_worker_refuses_a_task_that_its_children_could_not_find() -> None:
 
     with pytest.raises(TaskError, match="'local' cannot run in a child process"):
         BaseWorker(WorkerSettings(), Registry([local]))
+
+
+async def test_a_worker_without_descriptors_for_another_child_process_says_so_once(store, start, tmp_path):
+    worker = start()
+    await enqueue(store, new_job("has_children", str(tmp_path / "began")))
+    await noted(tmp_path / "began")
+    limit = len(list(Path(f"/proc/{worker.pid}/fd").iterdir())) + 4
+    resource.prlimit(worker.pid, resource.RLIMIT_NOFILE, (limit, limit))
+
+    await enqueue(store, *many("who", 3))
+
+    worker.wait_for_output("Too many open files")
+    worker.signal(signal.SIGTERM)
+    assert worker.wait() == 0
+    assert worker.output().count("child_not_started") == 1

@@ -134,6 +134,7 @@ class ChildPool:
         self._idle: list[_Child] = []
         self._busy: dict[ClaimedJob, _Child] = {}
         self._dying: set[_Child] = set()
+        self._has_logged_refusal = False
         self._renewal_timer: asyncio.TimerHandle | None = None
 
     def __len__(self) -> int:
@@ -224,9 +225,14 @@ class ChildPool:
             try:
                 self._start_one()
             except OSError as error:
-                if not self._starting and not self._busy:  # otherwise a running child process takes the job later
-                    self._loop.call_soon(self._fail_one, f"the system refuses another process: {error}")
+                message = f"the system refuses another process: {error}"
+                if not self._starting and not self._busy:
+                    self._loop.call_soon(self._fail_one, message)
+                elif not self._has_logged_refusal:  # a running child process takes the job later
+                    self._has_logged_refusal = True
+                    log.error(log_events.CHILD_NOT_STARTED, reason=message)
                 return
+            self._has_logged_refusal = False
 
     def _start_one(self) -> None:
         child = _Child()

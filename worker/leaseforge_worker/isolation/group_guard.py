@@ -19,9 +19,11 @@ class GroupGuard:
     """
 
     def __init__(self) -> None:
-        reader, writer = os.pipe()
-        self._ends = (io.FileIO(reader), io.FileIO(writer, "w"))
-        _guards.add(self)
+        self._ends: tuple[io.FileIO, ...] = ()
+        if sys.platform == "linux":
+            reader, writer = os.pipe()
+            self._ends = (io.FileIO(reader), io.FileIO(writer, "w"))
+            _guards.add(self)
 
     def arm(self, group: int) -> None:
         """Kills the group when the pipe closes. Other systems rely on the child's `exit_without_worker`."""

@@ -2,12 +2,15 @@
 
 import os
 import sys
+import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 import httpx
 
+from leaseforge.core.queries.task_catalog import REUSE_S
+from leaseforge.model.keys import system_key
 from tests.support.ports import free_port
 from tests.support.processes import Process, StartProcess
 from tests.support.raw_client import raw_client
@@ -69,10 +72,13 @@ class SharedServer:
     def reset(self) -> None:
         """Removes all data but the administrator."""
         with raw_client(self.redis_url) as client:
+            had_tasks = client.exists(system_key("types"))
             client.flushdb()
             for key, ttl_ms, value in self._accounts:
                 # The server keeps running, and may have written the key again since the flush.
                 client.restore(key, ttl_ms, value, replace=True)
+        if had_tasks:
+            time.sleep(2 * REUSE_S)  # the server has a copy of their options, and does not show when it renews it
 
 
 def start_api_server(

@@ -245,6 +245,7 @@ class BatchConflict(IdempotencyConflict):
     def __init__(self, job_id: str, problem: str) -> None:
         super().__init__("", job_id)
         self.args = (f"job {job_id} {problem}",)
+        """The message."""
 
 
 class TooManyQueues(LeaseforgeError):

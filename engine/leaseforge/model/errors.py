@@ -47,19 +47,14 @@ The base class, BadInput and SettingsError are defined in `common.errors`, and c
 Expected outcomes of a race (fenced, paused, empty) are return values, not exceptions.
 """
 
+# ruff: noqa: I001 -- it would put each `name as name`, an explicit export, in a separate statement
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from leaseforge.common.errors import (
     BadInput as BadInput,
-)
-from leaseforge.common.errors import (
     FieldProblem as FieldProblem,
-)
-from leaseforge.common.errors import (
     LeaseforgeError as LeaseforgeError,
-)
-from leaseforge.common.errors import (
     SettingsError as SettingsError,
 )
 

@@ -166,7 +166,8 @@ test-previous: browser programs ## run the tests of the previous release against
 	rm -rf build/previous && mkdir -p build/previous
 	git archive $(RELEASE) -- . $(addprefix :!,$(PRODUCT)) | tar -x -C build/previous
 	ln -s $(addprefix ../../,$(PRODUCT)) build/previous
-	cd build/previous && ../../$(BIN)/pytest -m "not soak" $(call parallel,$(PROCESSES)) $(PUBLIC_TESTS)
+	$(BIN)/python -m tests.releases.imports build/previous
+	cd build/previous && ../../$(BIN)/pytest -m "not soak" --continue-on-collection-errors $(call parallel,$(PROCESSES)) $(PUBLIC_TESTS)
 
 images: ## build the container images of server and worker (ENGINE=podman for another builder)
 	for target in server worker; do \

@@ -11,7 +11,7 @@ from uuid import UUID
 
 import msgspec
 import pytest
-from pydantic import AwareDatetime, BaseModel, ConfigDict, RootModel, create_model
+from pydantic import AfterValidator, AwareDatetime, BaseModel, ConfigDict, RootModel, create_model
 
 from leaseforge import BadInput, Continue, Retry, Steps, TaskError, task
 from leaseforge.testing import EagerClient, run_task
@@ -372,3 +372,35 @@ def test_subclass_of_a_plain_value_arrives_as_the_plain_value(send, value, plain
     [received] = send([value], list[type(plain)])
 
     assert (type(received), received) == (type(plain), plain)
+
+
+class Post(BaseModel):
+    tags: Annotated[list[int], AfterValidator(lambda tags: list(set(tags)))]
+
+
+@dataclass
+class Page:
+    posts: list[Post]
+    readers: list[int]
+
+    def __post_init__(self):
+        self.readers = list(set(self.readers))
+
+
+class Stack(BaseModel):
+    items: Annotated[list[int], AfterValidator(lambda items: items[::-1])]
+
+
+@WAYS
+def test_validator_may_remove_duplicates_with_a_set_but_not_reverse_a_list(send):
+    colliding = [7, 15]  # each new set of them has the other order
+    page = send(Page([Post(tags=colliding)], colliding), Page)
+
+    assert (sorted(page.posts[0].tags), sorted(page.readers)) == (colliding, colliding)
+    assert send(Stack(items=[1, 3, 2]), Stack) is REFUSED
+
+
+@WAYS
+@pytest.mark.parametrize(("usual", "last"), [("today", DAY), (["today"], [DAY]), ({"a": 1}, {1: 1})])
+def test_last_of_many_rows_is_checked_too(send, usual, last):
+    assert send([{"value": usual}] * 3 + [{"value": last}], list[dict]) is REFUSED

@@ -4,10 +4,12 @@ import asyncio
 import subprocess
 import sys
 import uuid
+from contextlib import suppress
 
 import psycopg
 import pytest
 from sqlalchemy import create_engine, func, insert, select, text
+from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
@@ -196,6 +198,59 @@ def test_asyncio_api_refuses_only_the_one_of_two_parallel_steps_that_does_not_co
 
     expected = (None, ["call", "save"], 2) if commits else ("bad_step", ["call"], 1)
     assert (result.reason, [step.name for step in result.steps], count(engine)) == expected
+
+
+def fail(session):
+    with suppress(DBAPIError):
+        session.execute(insert(Row).values(number=1))
+
+
+def fail_in_savepoint(session):
+    with suppress(DBAPIError), session.begin_nested():
+        session.execute(insert(Row).values(number=1))
+
+
+def fail_in_driver(session):
+    with suppress(DBAPIError):
+        session.execute(text("SELECT 1 + :number"), {"number": object()})
+
+
+def write(session):
+    session.execute(INSERT)
+
+
+def write_no_row(session):
+    session.execute(text(f"DELETE FROM {Row.__tablename__} WHERE number = 0"))
+
+
+@pytest.mark.parametrize("kind", [pytest.param("postgres", marks=pytest.mark.system)])
+@pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
+@pytest.mark.parametrize(
+    ("parts", "reason", "rows"),
+    [
+        ([write, fail], "bad_step", 1),
+        ([write_no_row, fail], None, 1),
+        ([write, Session.commit, fail], None, 2),
+        ([write, fail_in_savepoint], None, 2),
+        ([write, fail_in_driver], None, 2),
+        ([write, fail, Session.rollback], None, 1),
+        ([write, fail, Session.commit, write], None, 2),
+    ],
+)
+def test_step_is_not_stored_if_postgres_rolls_back_its_commit(engine, postgres, driver, parts, reason, rows):
+    async def save() -> None:
+        own = create_async_engine(postgres.dsn().replace("postgresql", f"postgresql+{driver}", 1))
+        async with AsyncSession(own) as session:
+            for part in (*parts, Session.commit):
+                await session.run_sync(part)
+        await own.dispose()
+
+    async def workflow():
+        await AsyncSteps().run("save", save)
+
+    result = run(workflow)
+
+    assert (result.reason, len(result.steps), count(engine)) == (reason, reason is None, rows)
 
 
 @pytest.mark.slow

@@ -1,7 +1,10 @@
 """Steps and waits inside transactions, with and without a transaction of the test around them."""
 
+from contextlib import suppress
+from uuid import uuid4
+
 from django.contrib.auth.models import Group
-from django.db import connection, transaction
+from django.db import DatabaseError, connection, transaction
 from django.test import TestCase, TransactionTestCase
 
 from leaseforge import Steps, task
@@ -24,6 +27,26 @@ def atomic(*parts):
 
 def in_order(*parts):
     return lambda steps: [part(steps) for part in parts]
+
+
+def step(*parts):
+    return lambda steps: steps.run("save", in_order(*parts), None)
+
+
+def write(_):
+    Group.objects.create(name=uuid4().hex)
+
+
+def fail(_):
+    connection.cursor().execute("SELECT * FROM missing")
+
+
+def catch(part):
+    def call(steps):
+        with suppress(DatabaseError):
+            part(steps)
+
+    return call
 
 
 @transaction.atomic
@@ -109,3 +132,31 @@ class InsideATransaction(Cases, TestCase):
 
 class OutsideATransaction(Cases, TransactionTestCase):
     available_apps = ("django.contrib.auth", "django.contrib.contenttypes")
+
+    def test_step_whose_commit_became_a_rollback_is_not_stored(self):
+        outcome = run(step(atomic(write, catch(fail))))
+
+        expected = ("bad_step", 0, 0) if connection.vendor == "postgresql" else (None, 1, 1)
+        assert (outcome.reason, len(outcome.steps), Group.objects.count()) == expected
+
+    def test_query_wrapper_that_a_step_installs_stays(self):
+        def install(_):
+            connection.execute_wrappers.append(print)
+
+        def body(steps):
+            step(install)(steps)
+            return connection.execute_wrappers.pop()
+
+        assert run_task(task(name="install")(lambda: body(Steps()) is print)).result
+
+    def test_step_may_catch_an_error_that_loses_no_writes_at_a_commit(self):
+        for parts in (
+            [atomic(catch(fail))],
+            [atomic(write), atomic(catch(fail))],
+            [write, catch(fail)],
+            [atomic(write, catch(atomic(fail)))],
+            [catch(atomic(write, fail))],
+            [atomic(write, catch(fail), lambda _: transaction.set_rollback(True))],
+            [atomic(write, catch(fail)), atomic(write)],
+        ):
+            run(step(*parts)).raise_if_failed()

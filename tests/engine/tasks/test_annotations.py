@@ -261,6 +261,16 @@ def test_supplied_argument_needs_no_warning_and_works_with_key_and_schedule():
     assert (rename.job(7).key, run_task(tidy).state, run_task(greet, "ada").result) == ("7", "completed", "ada")
 
 
+def test_call_is_refused_if_its_unique_key_depends_on_which_argument_a_decorator_supplies():
+    unique = task(name="rename", unique=lambda user: user)
+    unclear = unique(first(lambda session, user, name: None))
+    clear = unique(by_keyword(lambda user, name, session: None))
+
+    with pytest.raises(BadInput, match=r"supplies `session` or `name`\. Pass the arguments by keyword"):
+        unclear.job(7, "Ada")
+    assert unclear.job(user=7, name="Ada").unique_key == clear.job(7, "Ada").unique_key == "rename:7"
+
+
 def test_decorated_task_still_needs_its_typed_arguments():
     @nothing
     def rename(user: int): ...

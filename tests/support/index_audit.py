@@ -11,7 +11,7 @@ _KINDS = {"created_by": "creator", "root": "family", "batch": "batch"}
 
 
 def index_problems(seen: Snapshot, index: Mapping[str, Mapping[str, int]]) -> list[str]:
-    """The keys in `index` (`type_counts`, `index:...`) that differ from the records. Leaves out error groups."""
+    """The keys in `index` (`type_counts`, `index:...`) that differ from the records. Skips errors and `kept`."""
     expected: dict[str, dict[str, int]] = defaultdict(dict)
     listed = seen.places_by_id()
     records = {job_id: record for job_id, record in seen.records.items() if job_id in listed}
@@ -32,7 +32,7 @@ def index_problems(seen: Snapshot, index: Mapping[str, Mapping[str, int]]) -> li
     return [
         f"{key} must be {expected[key]}, is {index.get(key, {})}"
         for key in sorted({*expected, *index})
-        if expected[key] != index.get(key, {}) and not key.startswith("index:error:")
+        if expected[key] != index.get(key, {}) and not key.startswith(("index:error:", "index:kept"))
     ]
 
 

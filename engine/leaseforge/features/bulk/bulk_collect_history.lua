@@ -19,11 +19,12 @@ local function bulk_collect_history(K, A)
   for i = 4, #A, 2 do
     local job, stored = cmsgpack.unpack(A[i + 1]), read_indexed(A[i])
     job.id = A[i]
-    -- A job that stays only for its `keep_result` has a record, but is in no index.
+    -- A job that stays only for its `keep_result` has a record. The search in Redis misses it if 1.6.0 has trimmed it.
     local is_new = (not stored or stored.is_trimmed) and #jobs < tonumber(A[2]) and meets_conditions(matcher, job)
-    if is_new and redis.call('SADD', K.seen, history_entry(job.id)) == 1 then
+    local kept = is_new and stored and load_job(job.id)
+    if is_new and redis.call('SADD', K.seen, kept and mark_of(kept) or history_entry(job.id)) == 1 then
       jobs[#jobs + 1] = job
-      entries[#jobs] = stored and entry_of(load_job(job.id)) or history_entry(job.id)
+      entries[#jobs] = kept and entry_of(kept) or history_entry(job.id)
       only_in_history = only_in_history + (stored and 0 or 1)
     end
   end

@@ -371,3 +371,55 @@ def test_a_mistyped_exclusion_is_refused_instead_of_selecting_all_jobs(
     live_queue.add()
     with pytest.raises((BadInput, QueueNotFound), match=message):
         runner.create("delete", q=q)
+
+
+def keep_result(live_queue: LiveQueue, *, keep_ms: int = 600_000, **fields: Any) -> str:
+    job_id = live_queue.add(**fields)
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, keep_result_ms=keep_ms)
+    return job_id
+
+
+def end_retention(live_queue: LiveQueue, *ids: str) -> None:
+    live_queue.age("completed", list(ids), 2 * 86_400_000)
+    assert live_queue.sweep().trimmed == len(ids)
+
+
+@pytest.mark.parametrize("query", ["tag:ada", "tag:ada tag:eve", "key:acme", "id:{id}", "tag:ada state:completed"])
+def test_an_erasure_finds_a_kept_result_after_the_retention(live_queue: LiveQueue, runner: Runner, query: str) -> None:
+    erased, other = keep_result(live_queue, tags=("ada",), key="acme"), keep_result(live_queue, tags=("bob",))
+    end_retention(live_queue, erased, other)
+
+    deleted = runner.do("delete", q=query.format(id=erased)).counts()
+    runner.do("erase", q=f"id:{erased}")
+    live_queue.foreign = 1  # the totals count it as trimmed and as deleted
+
+    assert (deleted.total, deleted.done) == (1, 1)
+    assert (live_queue.raw.keys(f"*{erased}*"), live_queue.state(other)) == ([], "completed")
+
+
+@pytest.mark.parametrize(
+    ("action", "query"), [("delete", "queue:line"), ("delete", "tag:ada state:dead"), ("requeue", "tag:ada")]
+)
+def test_other_operations_leave_such_a_result(live_queue: LiveQueue, runner: Runner, action: str, query: str) -> None:
+    end_retention(live_queue, keep_result(live_queue, tags=("ada",)))
+
+    assert runner.do(action, q=query).found == 0
+
+
+def test_a_result_whose_retention_ends_during_the_count_counts_once(live_queue: LiveQueue, runner: Runner) -> None:
+    ids = [keep_result(live_queue, tags=("ada",)) for _ in range(120)]
+    operation = runner.create("delete", q="tag:ada")
+    runner.step(operation)
+    end_retention(live_queue, *ids)
+
+    assert runner.collect(operation).counts.total == 120
+
+
+def test_the_list_of_kept_results_expires_with_them(live_queue: LiveQueue) -> None:
+    live_queue.raw.zadd(live_queue.key("index:kept"), {"expired": 1})
+    longer, shorter = keep_result(live_queue, keep_ms=3_600_000), keep_result(live_queue)
+    end_retention(live_queue, longer)
+    end_retention(live_queue, shorter)
+
+    assert live_queue.raw.zrange(live_queue.key("index:kept"), 0, -1) == [shorter.encode(), longer.encode()]
+    assert 600 < live_queue.raw.ttl(live_queue.key("index:kept")) <= 3600

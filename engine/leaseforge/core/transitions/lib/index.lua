@@ -122,7 +122,7 @@ local function index_job(id, job, score)
 end
 
 -- Returns the fields of a record that the index is made from, or nil. A job `is_trimmed` if its record only waits for
--- the end of `keep_result`: then it is in no set, count or index.
+-- the end of `keep_result`: then it is in no set or count, and only in `index:kept`.
 local function read_indexed(id)
   local v = read_record(id, 'type', 'created_at', 'tags', 'search', 'created_by', 'root', 'batch', 'keep_until', 'fp')
   return v and { state = v[1], type = v[2], created_at = v[3], tags = v[4], search = v[5], created_by = v[6],

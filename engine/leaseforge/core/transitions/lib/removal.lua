@@ -23,10 +23,23 @@ local function drop_details_before_unlisting(K, id)
   return stored_bytes
 end
 
+-- Lists jobs that stay only for their `keep_result`, so that an erasure finds them. `entries` has `keep_until` and id.
+local function list_kept_jobs(entries)
+  local key = PREFIX .. 'index:kept'
+  if type(ignore_damage(redis.pcall('ZADD', key, unpack(entries)))) ~= 'number' then
+    return
+  end
+  local expired = redis.call('ZRANGE', key, '-inf', '(' .. NOW_TEXT, 'BYSCORE', 'LIMIT', 0, 1000)
+  if expired[1] then
+    redis.call('ZREM', key, unpack(expired))
+  end
+  redis.call('PEXPIREAT', key, text(int_or_zero(redis.call('ZRANGE', key, -1, -1, 'WITHSCORES')[2])))
+end
+
 -- Removes entries of the set `state` with their jobs. Returns the number of jobs, and whether it left entries for
 -- another call because of SEARCH_BYTES.
 local function remove_ended(K, state, ids)
-  local ended, unlisted, handled, read_bytes = {}, 0, 0, 0
+  local ended, kept, handled, read_bytes = {}, {}, 0, 0
   while handled < #ids and read_bytes < SEARCH_BYTES do
     handled = handled + 1
     local id = ids[handled]
@@ -37,10 +50,10 @@ local function remove_ended(K, state, ids)
     elseif job and state == 'completed' and int_or_zero(job.keep_until) > NOW then
       read_bytes = read_bytes + drop_details_before_unlisting(K, id)
       unlist_job(id, job)
+      kept[#kept + 1], kept[#kept + 2] = text(int_or_zero(job.keep_until)), id
       for _, suffix in ipairs(job_key_suffixes()) do
         redis.call('PEXPIREAT', record_key(id) .. suffix, text(int_or_zero(job.keep_until)))
       end
-      unlisted = unlisted + 1
     else
       ended[#ended + 1] = id
       unlist_job(id, job)
@@ -54,5 +67,8 @@ local function remove_ended(K, state, ids)
     redis.call('ZREM', K[state], unpack(ids, 1, handled))
     delete_job_keys(ended)
   end
-  return #ended + unlisted, handled < #ids
+  if #kept > 0 then
+    list_kept_jobs(kept)
+  end
+  return #ended + #kept / 2, handled < #ids
 end

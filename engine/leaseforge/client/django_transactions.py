@@ -4,7 +4,7 @@ Each job is a hook of `on_commit`, so Django drops it at a rollback. Django has 
 last hook, or at the end of a block in a TestCase. For these, we wrap three methods of the connection.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import groupby
 from typing import Any, TypeVar
@@ -13,6 +13,7 @@ from weakref import WeakKeyDictionary
 from asgiref.sync import AsyncToSync, SyncToAsync, sync_to_async
 from django.db import transaction
 
+from leaseforge.client.commit_order import CommitOrder, needs_order
 from leaseforge.client.django_aliases import default_options
 from leaseforge.client.pending_jobs import PendingIndex, PendingJob, has_failed_transaction, is_pending, store_pending
 from leaseforge.model.errors import LeaseforgeError, StoreUnavailable
@@ -21,6 +22,8 @@ from leaseforge.tasks.django_connections import find_open_transaction, has_datab
 T = TypeVar("T")
 
 _indexes: WeakKeyDictionary[Any, PendingIndex] = WeakKeyDictionary()
+_orders: WeakKeyDictionary[Any, CommitOrder] = WeakKeyDictionary()
+"""Only between a commit and its hooks."""
 
 
 class Transaction:
@@ -115,14 +118,37 @@ def _commit(connection: Any) -> None:
     """After an error that the program has caught, Postgres rolls back in silence. Django would still run the hooks."""
     if connection.run_on_commit and _has_failed(connection):
         _remove_hooks(connection, lambda _: True)
-    type(connection).commit(connection)
+    jobs = [pending for pending in _list_jobs(connection.run_on_commit) if needs_order(pending)]
+    if not jobs:
+        type(connection).commit(connection)
+        return
+    order = CommitOrder(connection, jobs)
+    try:
+        _announce(connection, order)
+        type(connection).commit(connection)
+    except BaseException:
+        order.release()
+        raise
+    _orders[connection] = order
+
+
+def _announce(connection: Any, order: CommitOrder) -> None:
+    try:
+        order.announce()
+    except BaseException:
+        connection.rollback()  # Django does that only after a DatabaseError
+        raise
+
+
+def _list_jobs(entries: Iterable[Any]) -> list[PendingJob]:
+    return [hook.pending for _, hook, *_ in entries if isinstance(hook, _Hook) and not hook.is_done]
 
 
 def _run_hooks(connection: Any) -> None:
     """Runs the hooks in Django's order, and stores neighbouring jobs together. No error skips a job."""
     entries, connection.run_on_commit = connection.run_on_commit, []
     errors: list[Exception] = []
-    jobs = [hook.pending for _, hook, *_ in entries if isinstance(hook, _Hook)]
+    jobs, order = _list_jobs(entries), _orders.pop(connection, None)
     for pending in jobs:
         pending.leave_index()
     try:
@@ -130,13 +156,27 @@ def _run_hooks(connection: Any) -> None:
             if not are_jobs:
                 connection.run_on_commit = list(group)
                 type(connection).run_and_clear_commit_hooks(connection)
-            elif not any(isinstance(error, StoreUnavailable) for error in errors):  # each try would time out
-                errors += store_pending(entry[1].pending for entry in group)
-    finally:
-        errors += store_pending(jobs)  # the rest after an outage, or after an error in a hook of the program
+            elif not _has_outage(errors):  # each try would time out
+                errors += _store_committed(_list_jobs(group), order, outlasts_outage=True)
+    finally:  # the rest after an outage, or after an error in a hook of the program
+        if rest := _list_jobs(entries):
+            errors += _store_committed(rest, order, outlasts_outage=not _has_outage(errors))
     if errors and isinstance(errors[0], LeaseforgeError):
         errors[0].add_note("The database transaction is committed, but its jobs may not be stored.")
     _raise_first(errors)
+
+
+def _store_committed(jobs: list[PendingJob], order: CommitOrder | None, *, outlasts_outage: bool) -> list[Exception]:
+    if order is None:
+        return store_pending(jobs, outlasts_outage=outlasts_outage)
+    order.wait()
+    errors = store_pending(jobs, outlasts_outage=outlasts_outage)
+    order.release_if_stored()
+    return errors
+
+
+def _has_outage(errors: list[Exception]) -> bool:
+    return any(isinstance(error, StoreUnavailable) for error in errors)
 
 
 def _release_savepoint(connection: Any, savepoint: str) -> None:

@@ -2,17 +2,28 @@
 
 import itertools
 import logging
+import time
 from collections.abc import Callable, Iterable, Sequence
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field
 from functools import partial
 
 from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times, preview_enqueue
-from leaseforge.model.errors import BadInput, FieldProblem, pending_ids
-from leaseforge.model.jobs import Enqueued, NewJob
+from leaseforge.model.errors import (
+    BadInput,
+    FieldProblem,
+    ReplicasUnavailable,
+    StoreAccessDenied,
+    StoreUnavailable,
+    pending_ids,
+)
+from leaseforge.model.jobs import Durability, Enqueued, NewJob
 from leaseforge.observability import tracing
 from leaseforge.store.sync_store import SyncStore
 
+COMMIT_RETRY_S = 60.0
+"""After a commit, jobs wait this long for Redis. That outlasts a restart, and a failover with Sentinel's defaults."""
+_RETRY_PAUSE_S = 0.1
 _log = logging.getLogger("leaseforge")
 _FAILED = 3
 """The status of a Postgres transaction after an error, in both versions of psycopg."""
@@ -136,8 +147,9 @@ def store_early(handle: object) -> None:
             raise errors[0]
 
 
-def store_pending(jobs: Iterable[PendingJob]) -> list[Exception]:
+def store_pending(jobs: Iterable[PendingJob], *, outlasts_outage: bool = False) -> list[Exception]:
     """Stores each job that is still pending, with one call for each queue. Logs and returns the errors."""
+    deadline = time.monotonic() + (COMMIT_RETRY_S if outlasts_outage else 0)
     groups: dict[object, list[PendingJob]] = {}
     for pending in jobs:
         pending.leave_index()
@@ -145,15 +157,15 @@ def store_pending(jobs: Iterable[PendingJob]) -> list[Exception]:
     errors: list[Exception] = []
     for group in groups.values():
         if taken := [pending for pending in group if pending.take()]:
-            errors += _store_group(taken)
+            errors += _store_group(taken, deadline)
     return errors
 
 
-def _store_group(group: Sequence[PendingJob]) -> list[Exception]:
+def _store_group(group: Sequence[PendingJob], deadline: float) -> list[Exception]:
     store, stored, errors = group[0].store, dict[int, Stored](), []
     if store is not None:
         try:
-            store.run(enqueue_with_times([pending.job for pending in group], stored))
+            _store_until(deadline, store, [pending.job for pending in group], stored)
         except Exception as error:
             errors.append(error)
     for position, pending in enumerate(group):
@@ -168,6 +180,26 @@ def _store_group(group: Sequence[PendingJob]) -> list[Exception]:
             _log.error("job %s of type %s failed at the commit: %r", pending.job.id, pending.job.type, error)
             errors.append(error)
     return errors
+
+
+def _store_until(deadline: float, store: SyncStore, jobs: Sequence[NewJob], stored: dict[int, Stored]) -> None:
+    for tries in itertools.count(1):
+        try:
+            return store.run(enqueue_with_times(jobs, stored))
+        except StoreUnavailable as error:
+            if len(stored) == len(jobs) or _may_pass_preview(error, jobs) or time.monotonic() >= deadline:
+                raise
+            if tries == 1:  # now, because a web server may kill a process that waits
+                for job in jobs:
+                    _log.warning("job %s of type %s waits for Redis after its commit: %s", job.id, job.type, error)
+        time.sleep(_RETRY_PAUSE_S)
+
+
+def _may_pass_preview(error: StoreUnavailable, jobs: Sequence[NewJob]) -> bool:
+    """Such an error does not stop later transactions before their commit, so a wait would block every request."""
+    if isinstance(error, ReplicasUnavailable):
+        return any(job.durability == Durability.REPLICATED for job in jobs)
+    return isinstance(error, StoreAccessDenied)
 
 
 def _duplicate_keys(job: NewJob) -> list[_Key]:

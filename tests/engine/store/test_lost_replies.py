@@ -7,7 +7,7 @@ import pytest
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.queues import get_queue, list_queue_names
 from leaseforge.core.transitions.batch_reports import report_batches
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs, preview_enqueue
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs, preview_enqueue, update_commits_call
 from leaseforge.core.transitions.job_actions import delete_job, retry_job
 from leaseforge.core.transitions.mark_error_known import mark_error_known
 from leaseforge.core.transitions.queue_actions import pause_queue, purge_queue, resume_queue
@@ -54,6 +54,12 @@ async def preview(door: AnyStore, live_queue: LiveQueue) -> None:
     answer = await door.run(preview_enqueue([new_job("work", queue=live_queue.name, idempotency_key="once")]))
 
     assert (answer.answer, live_queue.ready()) == (ResultCode.CREATED, [])
+
+
+async def update_commits(door: AnyStore, live_queue: LiveQueue) -> None:
+    await door.run(update_commits_call(live_queue.name, b"first", [], keep_ms=60_000))
+
+    assert await door.run(update_commits_call(live_queue.name, b"second", [b"first"], keep_ms=60_000)) == {b"second"}
 
 
 async def enqueue_plain(door: AnyStore, live_queue: LiveQueue) -> None:
@@ -225,6 +231,7 @@ SCENARIOS: dict[Scenario, set[str]] = {
     enqueue: {"register_queue", "enqueue"},
     enqueue_plain: {"enqueue_plain"},
     preview: {"preview_enqueue"},
+    update_commits: {"update_commits"},
     enqueue_by_key: {"register_queue", "enqueue"},
     exchange: {"exchange"},
     renew: {"renew"},

@@ -20,6 +20,7 @@ from leaseforge.celery import Celery
 from leaseforge.celery.exceptions import NotSupported
 from leaseforge.client.default import redirect_to
 from leaseforge.django.compat import TaskResultDoesNotExist
+from leaseforge.model.errors import ReplicasUnavailable, StoreAccessDenied
 from shop import tasks
 from shop.checks import URL, count_stored, enqueue_in_every_way, options
 
@@ -298,23 +299,102 @@ class WithCommits(Cases, TransactionTestCase):
         assert (self.run_notes(), hooks) == ([0, 2, 3], ["ran"])
         assert "transaction is committed" in raised.exception.__notes__[0]
 
-    def test_outage_at_the_commit_logs_each_job_that_it_loses(self):
-        run = self.redis.store.run
-        errors = [StoreUnavailable("down")]
+    def fail_next_calls(self, *errors):
+        run, errors = self.redis.store.run, list(errors)
 
-        def fail_once(work):
+        def run_or_fail(work):
             if errors:
                 raise errors.pop()
             return run(work)
 
+        self.enterContext(mock.patch.object(self.redis.store, "run", run_or_fail))
+
+    def commit_in_thread(self, enqueue):
+        """Returns the thread after its commit, and after it has had the time to store its job."""
+        committed = threading.Event()
+
+        def commit():
+            with closing(connection), transaction.atomic():
+                transaction.on_commit(committed.set)
+                enqueue()
+
+        (thread := threading.Thread(target=commit)).start()
+        assert committed.wait(30)
+        thread.join(0.2)
+        return thread
+
+    def test_later_commit_does_not_overtake_an_ordered_or_debounced_job(self):
+        cases = [({"key": "ada", "ordered": True}, [1, 2]), ({"unique": "ada", "debounce": 60}, [2])]
+        for job_options, expected in cases:
+            task, threads = self.note.using(**job_options), []
+            with transaction.atomic():
+                transaction.on_commit(lambda: threads.append(self.commit_in_thread(partial(task.enqueue, 2))))  # noqa: B023
+                first = task.enqueue(1)
+            threads[0].join()
+            self.redis.run_now(first)
+
+            assert self.run_notes() == expected
+
+    def test_commit_waits_only_for_other_connections_with_its_key(self):
+        self.enterContext(mock.patch("leaseforge.client.commit_order.MAX_WAIT_S", 3600))
+        ordered = self.note.using(key="ada", ordered=True)
+        with self.assertRaises(IntegrityError), self.assertLogs("leaseforge"), transaction.atomic():
+            Group.permissions.through.objects.create(group_id=404, permission_id=404)  # checked at the commit
+            ordered.enqueue(0)
+        self.commit_in_thread(partial(ordered.enqueue, 1)).join()
+
+        with transaction.atomic():
+            transaction.on_commit(lambda: self.commit_in_thread(partial(ordered.using(key="bob").enqueue, 7)).join())
+            transaction.on_commit(transaction.atomic(partial(ordered.enqueue, 2)))
+            ordered.enqueue(3)
+            transaction.on_commit(lambda: self.commit_in_thread(partial(ordered.enqueue, 4)).join())
+
+        assert [number for number in self.run_notes() if number != 7] == [1, 2, 3, 4]
+
+    def test_commit_of_a_dead_process_delays_its_key_only_once(self):
+        ordered = self.note.using(key="ada", ordered=True)
+        with mock.patch("leaseforge.client.commit_order.CommitOrder.release"), transaction.atomic():
+            ordered.enqueue(1)
+
+        for number, max_wait_s in ((2, 0.01), (3, 3600)):
+            with mock.patch("leaseforge.client.commit_order.MAX_WAIT_S", max_wait_s):
+                self.commit_in_thread(partial(ordered.enqueue, number)).join()
+
+        assert self.run_notes() == [1, 2, 3]
+
+    def test_outage_before_the_commit_of_an_ordered_job_rolls_the_rows_back(self):
+        with self.assertRaises(StoreUnavailable), self.assertLogs("leaseforge"), transaction.atomic():
+            Group.objects.create(name="staff")
+            job = self.note.using(key="ada", ordered=True).enqueue(1)
+            self.fail_next_calls(StoreUnavailable("down"))
+
+        assert Group.objects.count() == count_stored([job]) == 0
+
+    def test_jobs_outlast_an_outage_at_the_commit(self):
+        with self.assertLogs("leaseforge", "WARNING") as logs, transaction.atomic():
+            jobs = enqueue_in_every_way()
+            self.fail_next_calls(StoreUnavailable("down"), ReplicasUnavailable("no replica"), StoreUnavailable("down"))
+
+        assert count_stored(jobs) == 4
+        assert f"job {jobs[0].id} " in logs.output[0]
+
+    def test_commit_does_not_wait_for_an_error_that_every_request_would_meet(self):
+        for durability, error in (("replicated", ReplicasUnavailable("none")), ("local", StoreAccessDenied("no"))):
+            with self.assertRaises(type(error)), self.assertLogs("leaseforge", "ERROR"), transaction.atomic():
+                self.note.using(durability=durability).enqueue(1)
+                self.fail_next_calls(error)
+
+    @mock.patch("leaseforge.client.pending_jobs.COMMIT_RETRY_S", 0)
+    def test_long_outage_at_the_commit_logs_each_job_that_it_loses(self):
         with self.assertRaises(StoreUnavailable), self.assertLogs("leaseforge", "ERROR") as logs, transaction.atomic():
             lost, kept = [tasks.own_def.enqueue() for _ in range(2)], self.note.enqueue(1)
-            self.enterContext(mock.patch.object(self.redis.store, "run", fail_once))
+            self.fail_next_calls(StoreUnavailable("down"))
 
         assert [line.split()[1] for line in logs.output] == [job.id for job in lost]
         assert count_stored([kept]) == 1
 
-    def test_outage_at_the_commit_does_not_time_out_once_for_each_hook(self):
+    @mock.patch("leaseforge.client.pending_jobs.COMMIT_RETRY_S", 0)
+    def test_long_outage_at_the_commit_does_not_time_out_once_for_each_hook(self):
         hooks = []
         with self.assertRaises(StoreUnavailable), self.assertLogs("leaseforge", "ERROR") as logs, transaction.atomic():
             for number in range(5):

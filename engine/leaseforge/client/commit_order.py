@@ -8,7 +8,7 @@ It never waits before the commit, where its locks could block the earlier transa
 import os
 import time
 import uuid
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import cast
 from zlib import crc32
@@ -23,7 +23,9 @@ from leaseforge.model.jobs import NewJob
 from leaseforge.store.sync_store import SyncStore
 
 MAX_WAIT_S = 5.0
-"""After this time, the process of an earlier entry counts as dead."""
+"""After this time, the process of the oldest entry counts as dead."""
+_TURN_S = 0.5
+"""The least time for each further entry, whose transaction may have waited for the dead one too."""
 _RUN_ID = uuid.uuid4().hex
 _Queue = tuple[SyncStore, str]
 
@@ -51,7 +53,7 @@ class CommitOrder:
     def __init__(self, connection: object, jobs: Sequence[PendingJob]) -> None:
         self._last = jobs[-1]
         self._entries: dict[_Queue, _Entry] = {}
-        self._earlier: dict[_Queue, set[bytes]] = {}
+        self._earlier: dict[_Queue, list[bytes]] = {}
         owner = f"{_RUN_ID}.{os.getpid()}.{id(connection)}"
         for pending in jobs:
             queue = cast("SyncStore", pending.store), pending.job.queue
@@ -66,7 +68,7 @@ class CommitOrder:
         for queue, entry in self._entries.items():
             entries = _update(queue, added=msgspec.json.encode(entry))
             earlier = entries if queue == first else found[queue]
-            self._earlier[queue] = {each for each in earlier if entry.must_follow(_decode(each))}
+            self._earlier[queue] = [each for each in earlier if entry.must_follow(_decode(each))]
 
     def wait(self) -> None:
         """Call it after the commit, before the jobs are stored."""
@@ -74,9 +76,12 @@ class CommitOrder:
         with suppress(StoreError):  # the rows are committed, so the jobs must be stored in any case
             for queue, earlier in self._earlier.items():
                 while earlier:
-                    earlier &= _update(queue, removed=earlier if time.monotonic() > deadline else ())
-                    if earlier:
+                    remaining = set(_update(queue, removed=earlier[:1] if time.monotonic() > deadline else ()))
+                    if remaining.issuperset(earlier):
                         time.sleep(delays.next_s())
+                    else:
+                        earlier[:] = [entry for entry in earlier if entry in remaining]
+                        deadline = max(deadline, time.monotonic() + _TURN_S)
 
     def release_if_stored(self) -> None:
         """Lets later transactions go on while the remaining hooks of this one run."""
@@ -100,6 +105,6 @@ def _decode(entry: bytes) -> _Entry:
     return msgspec.json.decode(entry, type=_Entry)
 
 
-def _update(queue: _Queue, *, added: bytes = b"", removed: Iterable[bytes] = ()) -> set[bytes]:
+def _update(queue: _Queue, *, added: bytes = b"", removed: Sequence[bytes] = ()) -> list[bytes]:
     store, name = queue
-    return store.run(update_commits_call(name, added, list(removed), keep_ms=round(COMMIT_RETRY_S * 1000)))
+    return store.run(update_commits_call(name, added, removed, keep_ms=round(COMMIT_RETRY_S * 1000)))

@@ -59,7 +59,7 @@ async def preview(door: AnyStore, live_queue: LiveQueue) -> None:
 async def update_commits(door: AnyStore, live_queue: LiveQueue) -> None:
     await door.run(update_commits_call(live_queue.name, b"first", [], keep_ms=60_000))
 
-    assert await door.run(update_commits_call(live_queue.name, b"second", [b"first"], keep_ms=60_000)) == {b"second"}
+    assert await door.run(update_commits_call(live_queue.name, b"second", [b"first"], keep_ms=60_000)) == [b"second"]
 
 
 async def enqueue_plain(door: AnyStore, live_queue: LiveQueue) -> None:

@@ -6,7 +6,7 @@
 -- ARGV[1] keep_ms int the lifetime of an entry
 -- ARGV[2] added   bytes an entry, or empty
 -- ARGV[3...] removed bytes
--- returns all entries
+-- returns all entries, oldest first
 -- uses queue
 -- flags allow-oom
 local function update_commits(K, A)

@@ -362,6 +362,18 @@ class WithCommits(Cases, TransactionTestCase):
 
         assert self.run_notes() == [1, 2, 3]
 
+    def test_commits_behind_a_dead_process_keep_their_order(self):
+        ordered, threads = self.note.using(key="ada", ordered=True), []
+        with mock.patch("leaseforge.client.commit_order.CommitOrder.release"):
+            self.commit_in_thread(partial(ordered.enqueue, 1)).join()
+
+        with mock.patch.multiple("leaseforge.client.commit_order", MAX_WAIT_S=0.01, _TURN_S=3600), transaction.atomic():
+            transaction.on_commit(lambda: threads.append(self.commit_in_thread(partial(ordered.enqueue, 3))))
+            ordered.enqueue(2)
+        threads[0].join()
+
+        assert self.run_notes() == [1, 2, 3]
+
     def test_outage_before_the_commit_of_an_ordered_job_rolls_the_rows_back(self):
         with self.assertRaises(StoreUnavailable), self.assertLogs("leaseforge"), transaction.atomic():
             Group.objects.create(name="staff")

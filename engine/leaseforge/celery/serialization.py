@@ -31,7 +31,7 @@ PLAIN_TYPES = frozenset({str, int, bool, type(None)})
 _META_TYPES: dict[str, Any] = {
     "types": list[list[Any]],
     "args": int,
-    # `args` of a task without `bind`, a base class or a decorator. With `args`, a worker of 1.0.0 fails some retries.
+    # `args` of a task without `bind`, a base class or a decorator. A call that may be repeated omits it.
     "by_position": int,
     "kwargs": dict[str, Any],  # a receiver has added them, and the task does not take them
     # Options of the call
@@ -50,6 +50,7 @@ _META_TYPES: dict[str, Any] = {
     # Results
     "state": str,
     "next": str,  # the id of the follow-up
+    "dropped": str,  # why the value is not stored
 }
 
 _TEXT_TYPES: dict[str, tuple[type, Callable[[Any], str], Callable[[str], object]]] = {
@@ -148,9 +149,16 @@ def unpack_result(stored: Any) -> tuple[Any, dict[str, Any]]:
     return stored["value"], meta
 
 
+def check_stored(meta: Mapping[str, Any]) -> None:
+    """Raises EncodeError if the result's `None` stands for a value that could not be stored."""
+    if "dropped" in meta:
+        raise EncodeError(f"the task has succeeded, but its result is not stored: {meta['dropped']}")
+
+
 def decode_value(result: bytes) -> Any:
     """Returns what a task returned, for its parent and for `client.result`. A task that raised Ignore has no value."""
     value, meta = unpack_result(decode_result(result))
+    check_stored(meta)
     return None if "state" in meta else value
 
 

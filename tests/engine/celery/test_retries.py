@@ -155,6 +155,20 @@ def test_receiver_may_replace_a_positional_argument_of_a_plain_retry(app, client
     assert (result.get(), charges) == ("fresh", ["expired"])
 
 
+def test_retry_keeps_the_stored_arguments_if_a_change_inside_them_is_not_json(app, client):
+    @app.task(bind=True)
+    def load(self, context):
+        if self.request.retries:
+            return context
+        context["session"] = object()
+        raise self.retry()
+
+    result = load.delay({"order": 7})
+    run_jobs(app)
+
+    assert result.get() == {"order": 7}
+
+
 def test_plain_retry_with_a_stamp_is_like_one_without(app, client):
     """It keeps its job and its stored items, and each new step gives it all its retries again."""
     seen = []

@@ -10,7 +10,7 @@
 -- uses queue
 -- flags allow-oom
 local function update_commits(K, A)
-  local key = PREFIX .. 'idem:commits'
+  local key = PREFIX .. 'idem:commit:order'
   redis.call('ZREMRANGEBYSCORE', key, '-inf', NOW_TEXT)
   for i = 3, #A do
     redis.call('ZREM', key, A[i])

@@ -12,7 +12,7 @@ from typing import NamedTuple, Self
 
 from msgspec import UnsetType
 
-from leaseforge.core.transitions.enqueue import MakeCall, enqueue_call, enqueue_jobs
+from leaseforge.core.transitions.enqueue import MakeCall, enqueue_call, enqueue_checked_jobs
 from leaseforge.model.errors import StoreFull
 from leaseforge.model.jobs import AUTO_DURABILITY, Durability, Enqueued, NewJob, ResultCode
 from leaseforge.store.call import Plan
@@ -120,10 +120,10 @@ class TrackedCall:
         self._results: dict[int, Enqueued] = {}
 
     def enqueue_jobs(self, jobs: Sequence[NewJob], make_call: MakeCall = enqueue_call) -> Plan[list[Enqueued]]:
-        """Stores jobs as `enqueue.enqueue_jobs` does. Remembered jobs are duplicates."""
+        """Stores jobs as `enqueue_checked_jobs` does. Remembered jobs are duplicates."""
         self.collect_stored_ids()
         self._jobs, self._results = jobs, self._acknowledged.find(jobs)
-        return enqueue_jobs(jobs, make_call, results=self._results)
+        return enqueue_checked_jobs(jobs, make_call, results=self._results)
 
     def collect_stored_ids(self) -> dict[_Key, str]:
         """Returns the ids of the acknowledged jobs. Most calls never need them."""

@@ -92,7 +92,7 @@ class VersionState(IntEnum):
     """Stopped more than an hour ago."""
 
 
-class TaskVersion(msgspec.Struct, frozen=True):
+class TaskVersion(msgspec.Struct, frozen=True, cache_hash=True):
     """A task as some workers have published it. `served` are their queues."""
 
     options: TaskOptions
@@ -200,22 +200,20 @@ def apply_options(
     An option of the task is left out if it cannot be combined with one of the caller. With the task's code at hand,
     `compute` returns the value of its function for `key`, `unique` or `cost`, or None.
     """
-    values: dict[str, Any] = {"queue": queue}
-    if task is not None:
-        values |= _inherit_plain_options(job, task)
-        if task.key or task.key_limit or task.ordered or task.unique or task.debounce_ms or task.cost is not None:
-            values |= _inherit_computed_options(job, task, compute)
-    as_sent = {name: sent for name, value in values.items() if (sent := getattr(job, name)) != value}
-    if not as_sent:
+    values = None if task is None else _inherit_values(job, task, compute)
+    if not values and queue == job.queue:
         return job
     completed = copy_job(job)
-    for name in as_sent:
-        setattr(completed, name, values[name])
-    completed.inherits, completed.as_sent = frozenset(), as_sent
+    completed.queue, completed.inherits, completed.as_sent = queue, frozenset(), {"queue": job.queue}
+    if not values:
+        return completed
+    for name, value in values.items():
+        completed.as_sent[name] = getattr(job, name)
+        setattr(completed, name, value)
     return check_job(completed)
 
 
-def _inherit_plain_options(job: NewJob, task: TaskOptions) -> dict[str, Any]:
+def _inherit_values(job: NewJob, task: TaskOptions, compute: Callable[[str], Any] | None) -> dict[str, Any]:
     values: dict[str, Any] = {}
     if task.priority and "priority" in job.inherits and not job.priority:
         values["priority"] = task.priority
@@ -223,6 +221,9 @@ def _inherit_plain_options(job: NewJob, task: TaskOptions) -> dict[str, Any]:
         values.update(expires_ms=task.expires_ms, expires_at=task.expires_at)
     if task.has_max_attempts and "max_attempts" in job.inherits:
         values["options"] = replace(job.options, max_attempts=None)  # the worker applies the task's
+    if task.key or task.key_limit or task.ordered or task.unique or task.debounce_ms or task.cost is not None:
+        computed = _inherit_computed_options(job, task, compute)
+        values |= {name: value for name, value in computed.items() if value != getattr(job, name)}
     return values
 
 

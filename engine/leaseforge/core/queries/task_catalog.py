@@ -1,5 +1,6 @@
 """Publishes and reads the options of tasks, for jobs that are created by name. See publish_task_options.lua."""
 
+import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -70,16 +71,14 @@ def read_catalog(job_types: Collection[str] = (), copy: TaskCatalog | None = Non
 
 def find_cached_catalog(store: BaseStore, job_type: str, copy: TaskCatalog | None = None) -> TaskCatalog | None:
     """Returns the result of `read_catalog` for one job type, or None if that needs Redis."""
-    catalog = copy or _find_recent_catalog(store, REUSE_S)
-    if catalog is None or job_type in catalog.versions:
-        return catalog
-    return _find_recent_catalog(store, SHORT_REUSE_S)
-
-
-def _find_recent_catalog(store: BaseStore, reuse_s: float) -> TaskCatalog | None:
-    if (revision := store.find_registration(_revision_call(reuse_s))) is None:
+    if copy and job_type in copy.versions:
+        return copy
+    if (revision := store.find_registration(_revision_call(REUSE_S))) is None:
         return None
-    return _catalogs.get(revision.result) if revision.result else _NO_TASKS
+    catalog = _catalogs.get(revision.result) if revision.result else _NO_TASKS
+    if catalog and (job_type in catalog.versions or time.monotonic() < revision.read_at + SHORT_REUSE_S):
+        return catalog
+    return None
 
 
 def read_recent_catalog(reuse_s: float) -> Plan[TaskCatalog]:
@@ -105,7 +104,7 @@ def load_catalog(revision: str) -> Plan[TaskCatalog]:
 @cache
 def _revision_call(reuse_s: float) -> Call[str]:
     call = read_key_call("HGET", fixed_key(SYSTEM, "types"), "revision", read=lambda raw: raw.decode(errors="replace"))
-    return replace(call, registers=f"tasks within {reuse_s}", reuse_s=reuse_s)
+    return replace(call, registers="task catalog", reuse_s=reuse_s)
 
 
 def _read_catalog(raw: Sequence[bytes]) -> TaskCatalog:

@@ -35,27 +35,27 @@ BATCH_PIN_MS = 86_400_000
 """The members of a batch have no keys by which their queue could be found."""
 
 _choose_queue = lru_cache(maxsize=1024)(choose_queue)
+_find_options = lru_cache(maxsize=1024)(find_options)
 
 
 def inherit_options(jobs: Sequence[NewJob], batch: str = "") -> Plan[list[NewJob]]:
-    """Returns the jobs with the options of their tasks. Raises BadInput. For `batch`, see `inherit_each`."""
-    completed = []
-    for job in (yield from inherit_each(jobs, batch)):
-        if isinstance(job, BadInput):
-            raise job
-        completed.append(job)
-    return completed
+    """Checks the jobs, and returns them with the options of their tasks. Raises BadInput. See `inherit_each`."""
+    results: list[Any] = yield from inherit_each(jobs, batch)
+    for result in results:
+        if isinstance(result, BadInput):
+            raise result
+    return results
 
 
 def inherit_each(
     jobs: Sequence[NewJob], batch: str = "", catalog: TaskCatalog | None = None
 ) -> Plan[list[NewJob | BadInput]]:
-    """Returns each job with the options of its task, or its error.
+    """Checks the jobs, and returns each with the options of its task, or the error that these cause.
 
     `batch` names a request that adds these jobs to a batch and may be repeated. `catalog` saves reading it.
     """
-    results: list[Any] = list(jobs)
-    by_name = {position: check_job(job) for position, job in enumerate(jobs) if job.inherits}
+    results: list[Any] = list(map(check_job, jobs))
+    by_name = {position: job for position, job in enumerate(jobs) if job.inherits}
     if not by_name:
         return results
     catalog = yield from read_catalog({job.type for job in by_name.values()}, catalog)
@@ -74,7 +74,7 @@ def inherit_each(
     for position, job in by_name.items():
         queue = queues.get(position, job.queue)
         try:
-            results[position] = apply_options(job, find_options(catalog.versions.get(job.type, ()), queue), queue)
+            results[position] = apply_options(job, _find_options(catalog.versions.get(job.type, ()), queue), queue)
         except BadInput as error:
             results[position] = error
     return results
@@ -82,12 +82,14 @@ def inherit_each(
 
 def inherit_at_once(job: NewJob, store: BaseStore, catalog: TaskCatalog | None = None) -> NewJob | None:
     """Does the same for one checked job by name, or returns None if that needs Redis. Raises BadInput."""
-    catalog, is_open = find_cached_catalog(store, job.type, catalog), has_open_queue(job)
-    if catalog is None or (is_open and _needs_pin(job, catalog)):
+    if (catalog := find_cached_catalog(store, job.type, catalog)) is None:
         return None
-    versions = catalog.versions.get(job.type, ())
-    queue = _choose_queue(job.type, versions) if is_open else job.queue
-    return apply_options(job, find_options(versions, queue), queue)
+    versions, queue = catalog.versions.get(job.type, ()), job.queue
+    if has_open_queue(job):
+        if _needs_pin(job, catalog):
+            return None
+        queue = _choose_queue(job.type, versions)
+    return apply_options(job, _find_options(versions, queue), queue)
 
 
 def _needs_pin(job: NewJob, catalog: TaskCatalog) -> bool:

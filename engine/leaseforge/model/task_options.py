@@ -98,6 +98,11 @@ class TaskVersion(msgspec.Struct, frozen=True, cache_hash=True):
     options: TaskOptions
     served: frozenset[str]
     state: VersionState = VersionState.RUNNING
+    is_replaced: bool = False
+    """True if its workers have stopped, and later ones serve the task's queue or have all their tasks.
+
+    Otherwise it may belong to a service that restarts or has scaled to zero. Two services can share a package name.
+    """
 
     def serves(self, queue: str) -> bool:
         """Returns whether such a worker has taken jobs of this queue."""
@@ -120,8 +125,7 @@ class TaskCatalog(msgspec.Struct, frozen=True):
         current = _current_versions(versions)
         if not any(each.applies_in(queue) for each in current):
             # The queue may belong to an application whose workers start only when it has jobs.
-            apps = {each.options.app for each in current}
-            current += [each for each in versions if each.options.app not in apps and each.options.queue == queue]
+            current += [each for each in versions if not each.is_replaced and each.applies_in(queue)]
         tasks = [version.options for version in [each for each in current if each.applies_in(queue)] or current]
         for task in tasks:
             is_allowed_here = any(fnmatchcase(queue, pattern) for pattern in task.allowed_queues)
@@ -134,7 +138,7 @@ def _current_versions(versions: Iterable[TaskVersion]) -> list[TaskVersion]:
     """Returns those that run, and the last one of each application that has stopped within the hour."""
     current: list[TaskVersion] = []
     for version in versions:
-        is_other_app = all(version.options.app != each.options.app for each in current)
+        is_other_app = not version.is_replaced and all(version.options.app != each.options.app for each in current)
         if not current or version.state < VersionState.STOPPED or (is_other_app and version.state < VersionState.GONE):
             current.append(version)
     return current
@@ -147,9 +151,7 @@ def choose_queue(job_type: str, versions: tuple[TaskVersion, ...], fallback: str
     """
     if len(versions) == 1:
         return _choose_queue_of_app(versions[0].options.queue, versions, fallback)
-    # Two services with the same package name look like two versions. The newer one must not take the other's jobs.
-    running = [version for version in versions if version.state < VersionState.STOPPED]
-    if any(version.options.queue == fallback and version.serves(fallback) for version in running):
+    if any(each.options.queue == fallback and each.serves(fallback) and not each.is_replaced for each in versions):
         return fallback
     by_app: dict[str, str] = {}
     for version in _current_versions(versions):

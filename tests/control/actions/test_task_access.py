@@ -138,6 +138,17 @@ async def test_tasks_that_could_run_in_the_queue_decide(store, monkeypatch, work
     assert catalog.find_required_queue("refund", "mail", lambda queue: queue == "mail") == required
 
 
+@pytest.mark.parametrize("declared", ["mail", "default"])
+async def test_stopped_service_keeps_its_task_beside_one_with_the_same_package(store, monkeypatch, declared):
+    disable_catalog_caches(monkeypatch)
+    await store.run(publish(define("cleanup", declared), define("send", "mail"), queues=["mail"], ttl_ms=0))
+    await store.run(publish(define("cleanup", "payments"), worker="w2"))
+
+    catalog = await store.run(read_catalog())
+
+    assert catalog.find_required_queue("cleanup", "mail", lambda queue: queue == "mail") is None
+
+
 @pytest.mark.parametrize(("served", "required"), [({"payments"}, None), ({"payments", "mail"}, "payments")])
 def test_service_that_has_scaled_to_zero_keeps_its_task_unless_another_would_run_it(served, required):
     running = TaskVersion(TaskOptions(app="shop", queue="payments"), frozenset(served))

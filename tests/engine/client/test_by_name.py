@@ -142,6 +142,36 @@ def test_default_keeps_its_jobs_while_a_worker_declares_it(client):
     assert (while_running.queue, client.enqueue("work").queue) == ("default", "mail")
 
 
+@pytest.mark.parametrize("starts_first", [True, False])
+def test_stopped_service_keeps_its_jobs_and_options(client, starts_first):
+    shared = define("ping", app="library")
+    stop = publish(define(priority=1), define("invoice"), shared, ttl_ms=0)
+    other = publish(define(queue="mail", **DEBOUNCED), shared, queues=["mail"], worker="w2")
+    for call in (other, stop) if starts_first else (stop, other):
+        client.run(call)
+
+    job = client.enqueue("work", {"account": "a"})
+
+    assert (job.queue, stored(client, job)) == ("default", {"priority": 1})
+
+
+@pytest.mark.parametrize("app", ["shop", "crm"])
+def test_task_leaves_default_when_its_workers_are_replaced(client, app):
+    client.run(publish(define(), define("removed"), ttl_ms=0))
+    client.run(publish(define("invoice"), worker="w2"))
+    client.run(publish(define(app=app, queue="mail"), worker="w3"))
+
+    assert client.enqueue("work").queue == "mail"
+
+
+def test_deploy_keeps_the_options_for_a_queue_whose_workers_have_stopped(client):
+    work = define(priority=5)
+    client.run(publish(work, queues=["default", "bulk"], ttl_ms=0))
+    client.run(publish(work, define("new"), worker="w2"))
+
+    assert client.job(client.enqueue("work", queue="bulk")).priority == 5
+
+
 def test_newest_running_version_wins_and_the_last_one_stays(client):
     stable, canary = define(queue="old"), define(queue="new")
     steps = [

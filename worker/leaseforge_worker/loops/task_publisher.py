@@ -5,7 +5,9 @@ from contextlib import suppress
 from functools import partial
 
 from leaseforge.core.queries.task_catalog import Publication, load_catalog
-from leaseforge.model.errors import StoreError, StoreUnavailable
+from leaseforge.features.workers.task_info import publish_for_old_workers
+from leaseforge.model.errors import ScriptFault, StoreError, StoreUnavailable
+from leaseforge.model.task_options import DEFAULT_QUEUE, EVERY_QUEUE
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.tasks.by_name import describe_task
 from leaseforge.tasks.registry import Registry
@@ -35,7 +37,12 @@ class TaskPublisher:
         age_ms = round((time.monotonic() - self._first_call_at) * 1000)
         call = partial(self._publication.call, self._run_id, ttl_ms=ttl_ms, age_ms=age_ms)
         try:
-            revision = self._store.run(call(with_content=not self._is_published)) or self._store.run(call())
+            revision = self._store.run(call(with_content=False)) if self._is_published else ""
+            if not revision:
+                if {DEFAULT_QUEUE, EVERY_QUEUE}.isdisjoint(self._tasks.served_queues):
+                    with suppress(ScriptFault):  # a damaged list of workers
+                        self._store.run(publish_for_old_workers(self._tasks.names()))
+                revision = self._store.run(call())
             self._is_published = True
             if revision != self._tasks.catalog.revision:
                 self._tasks.catalog = self._store.run(load_catalog(revision))

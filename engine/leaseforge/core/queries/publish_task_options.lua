@@ -43,17 +43,24 @@ local function add_queues(queues, others)
 end
 
 -- A stopped version keeps only the tasks that differ from the new ones. Returns whether it has lost any.
+-- If it has further tasks, it may be another service that shares a library. Only the shared tasks' queues then pass on.
 local function take_over(K, versions, name, content)
-  local old, is_changed = read_json(K, name), false
+  local old, is_changed, has_further_tasks = read_json(K, name), false, false
+  local served, shared_queues = old.queues or {}, {}
   for job_type, options in pairs(old.tasks or {}) do
+    has_further_tasks = has_further_tasks or not content.tasks[job_type]
     if content.tasks[job_type] == options then
       old.tasks[job_type], is_changed = nil, true
+      local queue = cjson.decode(options).queue
+      if queue then
+        shared_queues[queue] = served[queue] or served['*']
+      end
     end
   end
   if not is_changed then
     return false
   end
-  add_queues(content.queues, old.queues or {})
+  add_queues(content.queues, has_further_tasks and shared_queues or served)
   if next(old.tasks) then
     redis.call('HSET', K.types, name, cjson.encode(old))
   else

@@ -11,7 +11,7 @@ import msgspec
 
 from leaseforge.model.errors import ScriptFault
 from leaseforge.model.keys import SYSTEM
-from leaseforge.model.task_options import TaskCatalog, TaskOptions, TaskVersion, VersionState
+from leaseforge.model.task_options import EVERY_QUEUE, TaskCatalog, TaskOptions, TaskVersion, VersionState
 from leaseforge.store.base_store import BaseStore
 from leaseforge.store.call import Call, Plan, fixed_key, read_key_call, script_call
 
@@ -21,6 +21,7 @@ SHORT_REUSE_S = 0.1
 """The same for a job of an unknown type, whose first worker may just have started."""
 _MAX_CATALOGS = 8
 _DAMAGE = (msgspec.MsgspecError, UnicodeDecodeError, KeyError)
+_decode_options = msgspec.json.Decoder(TaskOptions).decode
 
 _catalogs: dict[str, TaskCatalog] = {}
 """By revision, which differs between installations."""
@@ -113,11 +114,17 @@ def _read_catalog(raw: Sequence[bytes]) -> TaskCatalog:
     with suppress(*_DAMAGE):
         versions = msgspec.json.decode(fields[b"versions"], type=dict[str, _Version])
     by_type: dict[str, tuple[TaskVersion, ...]] = {}
+    later_queues: set[str] = set()
+    later_tasks: list[set[tuple[str, str]]] = []
     for name in sorted(versions, key=lambda name: versions[name].rank()):
         with suppress(*_DAMAGE):
-            content = msgspec.json.decode(fields[name.encode()], type=_Content)
-            served = frozenset(content.queues)
-            for job_type, text in content.tasks.items():
-                version = TaskVersion(msgspec.json.decode(text, type=TaskOptions), served, versions[name].state)
-                by_type[job_type] = (*by_type.get(job_type, ()), version)
+            content, state = msgspec.json.decode(fields[name.encode()], type=_Content), versions[name].state
+            options = {job_type: _decode_options(text) for job_type, text in content.tasks.items()}
+            served, tasks = frozenset(content.queues), {(task.app, job_type) for job_type, task in options.items()}
+            has_successor = EVERY_QUEUE in later_queues or any(tasks <= later for later in later_tasks)
+            for job_type, task in options.items():
+                is_replaced = state >= VersionState.STOPPED and (has_successor or task.queue in later_queues)
+                by_type[job_type] = (*by_type.get(job_type, ()), TaskVersion(task, served, state, is_replaced))
+            later_queues |= served
+            later_tasks.append(tasks)
     return TaskCatalog(fields.get(b"revision", b"").decode(errors="replace"), by_type)

@@ -12,8 +12,7 @@ local function elect_leader(K, A)
   local leader = redis.call('HMGET', K.leader, 'holder', 'expires_at', 'term', 'renewed_at')
   local term = tonumber(leader[3]) or 0
   if leader[1] ~= A[1] then
-    -- Releases before 1.4.0 store no `renewed_at`.
-    if leader[1] and NOW < (tonumber(leader[2]) or 0) and stored_time(leader[4] or 0) then
+    if leader[1] and NOW < (tonumber(leader[2]) or 0) and stored_time(leader[4]) then
       return 0
     end
     term = term + 1

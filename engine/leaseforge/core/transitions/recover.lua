@@ -58,7 +58,7 @@ local function recover_job(K, job, max_recoveries, base, cap, spread)
   local before = int_or_zero(job.recoveries)
   local pause = before > 0 and spread_pause(job.id, before, math.min(cap, base * 2 ^ (before - 1)), spread) or nil
   if job.deferred_at and not job.cancel_requested then
-    -- Only once, because workers before 1.4.0 confirm no start.
+    -- Only once: a worker also starts the job if its confirmation fails.
     local fields = { token = '', deferred_at = false }
     undo_attempt(job, fields)
     change_state(job, 'retrying', fields, text(NOW + (pause or 0)))

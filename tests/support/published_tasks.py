@@ -7,13 +7,13 @@ from leaseforge.tasks.by_name import describe_task
 from leaseforge_control.jobs.enqueuer import Enqueuer
 
 
-def publish(*tasks, queues=None, worker="w1", ttl_ms=60_000, age_ms=10_000, allowed=()):
+def publish(*tasks, queues=None, worker="w1", ttl_ms=60_000, age_ms=10_000, allowed=(), with_content=True):
     """Returns the call. By default the worker serves the queues of its tasks."""
     for task in tasks:
         task.prepare()
     options = {task.name: describe_task(task, allowed) for task in tasks}
     publication = task_catalog.Publication(options, [task.queue for task in tasks] if queues is None else queues)
-    return publication.call(worker, ttl_ms=ttl_ms, age_ms=age_ms)
+    return publication.call(worker, ttl_ms=ttl_ms, age_ms=age_ms, with_content=with_content)
 
 
 def disable_catalog_caches(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -214,6 +214,13 @@ def test_old_versions_are_removed_but_their_served_queues_stay(client, redis_url
     assert client.enqueue("work").queue == "gpu"
 
 
+def test_each_worker_publishes_its_queues_again_after_a_loss_of_data(client):
+    work = define(queue="gpu")
+    client.run(publish(work, queues=["default"]))
+
+    assert client.run(publish(work, worker="w2", with_content=False)) == ""
+
+
 @pytest.mark.parametrize("damage", [("SET", TYPES, "text"), ("HSET", TYPES, "revision", "1", "versions", "[")])
 def test_damaged_options_stop_no_job(client, redis_url, damage):
     with raw_client(redis_url) as raw:

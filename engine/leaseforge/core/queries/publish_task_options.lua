@@ -113,7 +113,8 @@ local function publish_task_options(K, A)
   local versions, ttl = read_json(K, 'versions'), tonumber(A[3])
   local own = versions[A[1]]
   local is_running = own and own.stop > NOW
-  if not is_running and A[5] == '' then
+  -- After a loss of data, another worker of this version may have published first, with other queues.
+  if A[5] == '' and not (is_running and redis.call('ZSCORE', K.task_workers, A[2])) then
     return ''
   end
   local stop = renew_worker(K, A[2], ttl)

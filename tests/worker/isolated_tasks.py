@@ -115,7 +115,12 @@ def dies(ctx: Context, payload: str) -> None:
             os.write(fd, b"\x00\x00\x10\x00half")
             os._exit(0)
         case "closed":
-            os.closerange(3, 4096)  # its socket has the same number as in the test process
+            for fd, what in _fds().items():
+                if what.startswith(("socket:", "anon_inode:")):
+                    os.close(fd)
+            time.sleep(60)
+        case "all closed":
+            os.closerange(3, 4096)
             time.sleep(60)
 
 

@@ -165,6 +165,18 @@ async def test_a_payload_is_read_in_the_child(shared: Runner) -> None:
     assert (settlement.error_kind, settlement.permanent) == ("bad_payload", "bad_payload")
 
 
+async def test_each_further_child_takes_two_descriptors_of_the_worker(running, tmp_path):
+    runner = running(tasks.looks, slots=3)
+    counts = []
+
+    for number in range(3):
+        runner.start("looks", quoted(tmp_path / str(number)))
+        await noted(tmp_path / str(number))
+        counts.append(len(list(Path("/proc/self/fd").iterdir())))
+
+    assert counts[2] - counts[0] <= 2 * 2
+
+
 async def test_the_death_of_a_child_is_a_crash_of_its_job_alone(running: Run, tmp_path: Path) -> None:
     runner = running(tasks.dies, tasks.looks, tasks.who)
     beside = runner.start("looks", quoted(tmp_path / "beside"))
@@ -175,6 +187,7 @@ async def test_the_death_of_a_child_is_a_crash_of_its_job_alone(running: Run, tm
         "kill": "SIGKILL",
         "half a reply": "exit_status_0",
         "closed": "exit_status_70",
+        "all closed": "SIGKILL",
     }
 
     for how, kind in deaths.items():

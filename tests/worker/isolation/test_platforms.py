@@ -5,13 +5,11 @@ import resource
 import signal
 import socket
 import sys
-from contextlib import ExitStack, closing
-from pathlib import Path
+from contextlib import ExitStack
 
 import pytest
 
 from leaseforge.model.validation import new_job
-from leaseforge_worker.isolation.group_guard import GroupGuard
 from tests.support.leaseforge_processes import start_worker
 from tests.worker import isolated_tasks as tasks
 from tests.worker.workers import ended, enqueue
@@ -92,13 +90,3 @@ async def test_an_isolated_task_runs_while_the_worker_has_over_1023_open_files(r
         settlement = await running(tasks.who).settlement("who")
 
     assert (settlement.outcome, settlement.error_message) == ("complete", "")
-
-
-def test_a_guard_opens_no_pipe_where_it_has_no_effect(monkeypatch):
-    before = len(list(Path("/dev/fd").iterdir()))
-    with monkeypatch.context() as patch:
-        patch.setattr(sys, "platform", "darwin")
-        guard = GroupGuard()
-
-    with closing(guard):
-        assert len(list(Path("/dev/fd").iterdir())) <= before

@@ -1,50 +1,33 @@
-"""Makes Linux kill the process group of a child process when the worker ends, also by `os._exit` or SIGKILL."""
+"""Makes Linux kill the process group of a child process when that process ends, also by SIGKILL."""
 
 import fcntl
-import io
 import os
 import signal
 import sys
 from contextlib import suppress
-from weakref import WeakSet
 
-_guards: WeakSet["GroupGuard"] = WeakSet()
+_ends: list[int] = []
+"""Plain descriptors, because Python would close file objects before its exit is complete."""
 
 
-class GroupGuard:
-    """A pipe that only the worker holds. Create it under `forks.spawn_lock`. Raises OSError.
+def guard_group() -> None:
+    """Opens a pipe that only this process holds. Other systems rely on `exit_without_worker`.
 
     When one end of a pipe closes, Linux signals the owner of the other end (see O_ASYNC in fcntl(2)). Here the owner is
-    the group, and the signal is SIGKILL. Linux remembers the group itself, so a reused process id gets no signal.
+    the group that this process leads, and the signal is SIGKILL.
     """
-
-    def __init__(self) -> None:
-        self._ends: tuple[io.FileIO, ...] = ()
-        if sys.platform == "linux":
-            reader, writer = os.pipe()
-            self._ends = (io.FileIO(reader), io.FileIO(writer, "w"))
-            _guards.add(self)
-
-    def arm(self, group: int) -> None:
-        """Kills the group when the pipe closes. Other systems rely on the child's `exit_without_worker`."""
-        if sys.platform == "linux":
-            with suppress(AttributeError, OSError):  # a sandbox may lack these calls
-                for end in self._ends:  # either can close first
-                    fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
-                    fcntl.fcntl(end, fcntl.F_SETOWN, -group)
-                    fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
-
-    def close(self) -> None:
-        """Closes the pipe in this process."""
-        for end in self._ends:
-            end.close()
+    if sys.platform == "linux":
+        os.register_at_fork(after_in_child=_close_in_fork)
+        with suppress(AttributeError, OSError):  # a sandbox may lack these calls
+            _ends.extend(os.pipe())
+            for end in _ends:  # either can close first
+                fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
+                fcntl.fcntl(end, fcntl.F_SETOWN, -os.getpid())
+                fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
 
 
 def _close_in_fork() -> None:
-    """A fork that outlives the worker would keep the pipes open. Closing its copies sends no signal."""
-    for guard in _guards:
+    """A fork would keep the pipe open. Closing its copies sends no signal."""
+    while _ends:
         with suppress(OSError):
-            guard.close()
-
-
-os.register_at_fork(after_in_child=_close_in_fork)
+            os.close(_ends.pop())

@@ -39,6 +39,7 @@ from leaseforge_worker.isolation.protocol import (
     ToListener,
     ToMainThread,
 )
+from leaseforge_worker.isolation.stack_dumps import StackDumps
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.outcomes import Failure
 from leaseforge_worker.runtime.event_loop import in_event_loop
@@ -134,6 +135,7 @@ class ChildPool:
         self._idle: list[_Child] = []
         self._busy: dict[ClaimedJob, _Child] = {}
         self._dying: set[_Child] = set()
+        self._dumps: StackDumps | None = None
         self._has_logged_refusal = False
         self._renewal_timer: asyncio.TimerHandle | None = None
 
@@ -182,15 +184,15 @@ class ChildPool:
 
     def format_stack(self, job: ClaimedJob) -> str:
         """Asks the child process of a job for its stack, and waits for it. Call it from another thread."""
-        child = self._busy.get(job)
-        if child is None or child.process is None:
+        child, dumps = self._busy.get(job), self._dumps
+        if child is None or child.process is None or dumps is None:
             return ""
         child.stacks = SimpleQueue()
         self._send_soon(child, ShowStack())
         try:
             return child.stacks.get(timeout=_STACK_S)
         except Empty:
-            return child.process.dump_stack()
+            return dumps.read_stack(child.process.send_signal)
 
     def kill(self, job: ClaimedJob) -> None:
         """Kills the child process of a job and the programs it started."""
@@ -216,6 +218,9 @@ class ChildPool:
         deadline = time.monotonic() + _END_S
         for process in processes:
             process.wait(max(0.0, deadline - time.monotonic()))
+        if self._dumps is not None:
+            self._dumps.close()
+            self._dumps = None
 
     # Starting and ending child processes
 
@@ -235,9 +240,11 @@ class ChildPool:
             self._has_logged_refusal = False
 
     def _start_one(self) -> None:
+        self._dumps = self._dumps or StackDumps()
         child = _Child()
         child.process = TaskProcess(
             self._begin,
+            dump_fd=self._dumps.writer.fileno(),
             loop=self._loop,
             on_message=lambda message: self._handle_message(child, message),
             on_exit=lambda: self._handle_exit(child),

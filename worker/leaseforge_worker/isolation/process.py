@@ -2,23 +2,19 @@
 
 import asyncio
 import contextlib
-import io
 import os
 import signal
 import socket
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from itertools import takewhile
 from typing import Final, cast
 
 import msgspec
 
 from leaseforge.tasks.isolation import Isolation
-from leaseforge_worker.isolation.group_guard import GroupGuard
 from leaseforge_worker.isolation.protocol import (
     READ_BYTES,
     BadFrame,
@@ -46,10 +42,6 @@ main(*arguments)
 """
 _LAST_MESSAGES_S = 0.5
 """Time to read the last messages of a child process that has ended."""
-DUMP_SIGNAL: Final = signal.SIGWINCH
-"""Makes a child process write its stacks without the GIL. The process has no terminal that would send it."""
-_DUMP_S = 0.2
-_MAX_DUMP_BYTES = 256 * 1024
 
 
 class TaskProcess(asyncio.Protocol):
@@ -63,6 +55,7 @@ class TaskProcess(asyncio.Protocol):
         self,
         begin: Begin,
         *,
+        dump_fd: int,
         loop: asyncio.AbstractEventLoop,
         on_message: Callable[[FromChild], None],
         on_exit: Callable[[], None],
@@ -88,12 +81,7 @@ class TaskProcess(asyncio.Protocol):
             our_jobs, their_jobs = socket.socketpair()
             on_error.enter_context(our_jobs)
             always.enter_context(their_jobs)
-            our_dumps, their_dumps = os.pipe()
-            self._dumps = on_error.enter_context(io.FileIO(our_dumps))
-            always.callback(os.close, their_dumps)
-            os.set_blocking(our_dumps, False)
-            self._guard = on_error.enter_context(contextlib.closing(GroupGuard()))
-            descriptors = (theirs.fileno(), their_jobs.fileno(), their_dumps)
+            descriptors = (theirs.fileno(), their_jobs.fileno(), dump_fd)
             self._process = subprocess.Popen(  # noqa: S603 -- the same interpreter
                 [sys.executable, "-c", _PROGRAM, *map(str, (*descriptors, os.getpid(), *sys.path))],
                 stdin=subprocess.DEVNULL,
@@ -103,7 +91,6 @@ class TaskProcess(asyncio.Protocol):
                 start_new_session=True,
             )
             self.pid: Final = self._process.pid
-            self._guard.arm(self.pid)
             self._reaper = threading.Thread(target=self._reap, name=f"child-{self.pid}", daemon=True)
             try:
                 self._reaper.start()
@@ -133,19 +120,6 @@ class TaskProcess(asyncio.Protocol):
         with self._signals, contextlib.suppress(ProcessLookupError):
             if not self._reaped:
                 os.kill(self.pid, number)
-
-    def dump_stack(self) -> str:
-        """Returns the stack of the main thread even while it holds the GIL, or ''. Blocks: not for the event loop."""
-        self.send_signal(DUMP_SIGNAL)
-        time.sleep(_DUMP_S)
-        with self._signals:
-            if self._reaped:
-                return ""
-            dump = (self._dumps.read(_MAX_DUMP_BYTES) or b"").decode(errors="replace")
-        # The main thread comes last, with its innermost frame first.
-        frames = [line for line in dump.rpartition("(most recent call first):")[2].splitlines() if line]
-        own = list(takewhile(lambda line: "child_main.py" not in line, frames))
-        return "\n".join(["Child process, holding the GIL (most recent call last):", *reversed(own), ""])
 
     def wait(self, within_s: float) -> None:
         """Waits until the process has ended, and closes its sockets."""
@@ -198,8 +172,6 @@ class TaskProcess(asyncio.Protocol):
             self._kill_group()
             returncode = self._process.wait()
             self._reaped = True
-            self._dumps.close()
-            self._guard.close()
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(self._died, returncode)
 

@@ -18,5 +18,6 @@ HARMLESS = [
     {"plan": "Basic subscription", "file": "https://example.com/get?key=reports/2026.csv"},
     {"token_usage": {"total": 5}, "completion_tokens_details": {"audio": 0}, "token_type": "Bearer", "tokenizer": "a"},
     {"argv": ["dump", "--password-file", "/run/pw", "--no-password", "db", "--max-tokens", "400"]},
+    {"argv": ["sync", "--secrets-dir", "/run/secrets"], "url": "https://example.com/browse?key=PROJ-12345"},
     {"note": "[masked]", "error": "cannot reach postgres://[masked]@db with password=[masked]"},
 ]

@@ -21,7 +21,12 @@ _ABOUT_TOKENS = re.compile(
     r"|(?:max|min|num|total|new|input|output|prompt|completion)tokens$"
 )
 """Parts of names that describe tokens, as in the replies of language models."""
-_SECRET_OPTION = re.compile(r"--(?!no-)[\w-]{1,64}+(?<!file)(?<!path)(?<!stdin)")
+_SECRET_OPTION = re.compile(r"--(?!no-)[\w-]{1,64}+")
+_ABOUT_A_SECRET = re.compile(
+    r"(?:file|path|stdin|dir|directory|folder|jar|endpoint|name|namespace|version|browser|helper|manager|provider"
+    r"|length|ttl|lifetime|mode|method|token-url|(?<!secret-)env)$"
+)
+"""Ends of options that locate or describe a secret, such as `--secrets-dir`."""
 
 
 def is_secret(name: str, value: Any) -> bool:
@@ -35,7 +40,9 @@ def is_secret(name: str, value: Any) -> bool:
 
 def _is_secret_option(argument: str) -> bool:
     """Returns whether a secret follows this argument of a command, as after `--password`."""
-    return bool(_SECRET_OPTION.fullmatch(argument)) and is_secret(argument, MASK)
+    return (
+        bool(_SECRET_OPTION.fullmatch(argument)) and not _ABOUT_A_SECRET.search(argument) and is_secret(argument, MASK)
+    )
 
 
 def item_name(list_name: str, previous: Any) -> str:
@@ -88,6 +95,7 @@ _BY_LOOK = re.compile(
 _IN_URL = re.compile(
     r"(?P<start>[?&](?:sig|(?:x-amz-|x-goog-)?signature)="
     r"|[?&]key=(?![\w%+=-]*+[/.]\w)"  # not the key of a file
+    r"(?=[\w%+=-]{16})(?!(?-i:[a-z_-]++)(?![\w%+=]))"  # not a short id, and not plain words
     r"|/services/T\w{2,20}/B\w{2,20}/|/api/webhooks/\d{5,25}/|/bot\d{5,15}:)"  # Slack, Discord, Telegram
     r"(?:(?<==)[\w%+/=-]{8,}+|[\w-]{8,}+)",
     re.IGNORECASE,

@@ -1,13 +1,14 @@
 """Habits from other libraries either work or get an error that says what to write."""
 
 import pickle
+import traceback
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 
 import pytest
 
-from leaseforge import App, BadInput, Client, Context, JobRef, Retry, Worker, named_job, task
+from leaseforge import App, BadInput, Client, Context, FieldProblem, JobRef, Retry, Worker, named_job, task
 from leaseforge.tasks.errors import TaskError
 from leaseforge.testing import run_task
 
@@ -39,6 +40,14 @@ def test_a_pickled_job_reference_keeps_its_task() -> None:
     pickled = pickle.dumps(JobRef("1", "default", True, ping))
 
     assert pickle.loads(pickled).task is ping
+
+
+def test_an_error_keeps_the_module_that_tracebacks_and_pickles_of_other_releases_name():
+    error = BadInput([FieldProblem("delay", "is negative")])
+
+    assert traceback.format_exception_only(error) == ["leaseforge.model.errors.BadInput: delay: is negative\n"]
+    assert b"leaseforge.common" not in pickle.dumps(error)
+    assert pickle.loads(pickle.dumps(error)).problems == error.problems
 
 
 @pytest.mark.parametrize(

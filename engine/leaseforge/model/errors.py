@@ -56,10 +56,15 @@ from leaseforge.common.errors import (
     FieldProblem as FieldProblem,
     LeaseforgeError as LeaseforgeError,
     SettingsError as SettingsError,
+    _restore_error,
 )
 
 if TYPE_CHECKING:
     from leaseforge.model.jobs import Job
+
+# Stored tracebacks and pickles name this module, and other releases find the class by that name.
+for _exported in (BadInput, FieldProblem, LeaseforgeError, SettingsError, _restore_error):
+    _exported.__module__ = __name__
 
 
 class PayloadTooLarge(BadInput):

@@ -17,7 +17,7 @@ from tests.engine.celery.support import run_jobs
 from tests.support import eventually_sync
 
 APP = """
-import os, pathlib, time
+import logging, os, pathlib, time
 from leaseforge.celery import Celery
 app = Celery("site", worker_concurrency=2)
 
@@ -29,6 +29,11 @@ def work_in(folder, until):
     while not until.exists():
         time.sleep(0.01)
     return os.getcwd()
+
+@app.task(name="report")
+def report():
+    print("printed by a task")
+    logging.getLogger("site").warning("logged by a task")
 """
 
 
@@ -149,6 +154,17 @@ def test_tasks_do_not_share_their_current_folder(start, client, tmp_path):
         jobs.append(client.enqueue("work_in", {"folder": str(folder), "until": f"{other}/started"}, queue="celery"))
 
     assert [client.result(job, timeout=60) for job in jobs] == list(map(str, folders))
+
+
+@pytest.mark.slow
+def test_lines_of_tasks_reach_the_standard_output_of_the_worker(start, client):
+    program = "import os; os.dup2(os.open(os.devnull, os.O_WRONLY), 2); from leaseforge_cli.main import main; main()"
+    worker = start("-c", program, "worker", "site_app", site_app=APP)
+
+    client.result(client.enqueue("report", queue="celery"), timeout=60)
+
+    assert "printed by a task" in worker.output()
+    assert "logged by a task" in worker.output()
 
 
 @pytest.mark.slow

@@ -118,9 +118,11 @@ class ChildPool:
             tuple(first_calls),
         )
         self._exit_s = SHUTDOWN_S if tasks.app.lifespan or tasks.sources else _END_S
+        is_main_pool = any(source.needs_child_processes() for source in tasks.sources)
+        self._output_fd = 1 if is_main_pool else 2
+        """Single isolated tasks write apart from the worker's log. A whole pool writes where threads would."""
         self._keeps_one = bool(self._begin.tasks) and (
-            any(source.needs_child_processes() for source in tasks.sources)
-            or any(reference.task is None for reference in self._begin.tasks)
+            is_main_pool or any(reference.task is None for reference in self._begin.tasks)
         )
         """True if a child starts at once and stays when idle. Its start checks the tasks that no variable names."""
         self._first_start: asyncio.Future[str] | None = None
@@ -244,6 +246,7 @@ class ChildPool:
         child = _Child()
         child.process = TaskProcess(
             self._begin,
+            output_fd=self._output_fd,
             dump_fd=self._dumps.writer.fileno(),
             loop=self._loop,
             on_message=lambda message: self._handle_message(child, message),

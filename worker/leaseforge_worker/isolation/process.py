@@ -55,6 +55,7 @@ class TaskProcess(asyncio.Protocol):
         self,
         begin: Begin,
         *,
+        output_fd: int,
         dump_fd: int,
         loop: asyncio.AbstractEventLoop,
         on_message: Callable[[FromChild], None],
@@ -85,7 +86,7 @@ class TaskProcess(asyncio.Protocol):
             self._process = subprocess.Popen(  # noqa: S603 -- the same interpreter
                 [sys.executable, "-c", _PROGRAM, *map(str, (*descriptors, os.getpid(), *sys.path))],
                 stdin=subprocess.DEVNULL,
-                stdout=2,  # keeps the output of handlers apart from the log of the worker
+                stdout=output_fd,
                 stderr=2,
                 pass_fds=descriptors,
                 start_new_session=True,

@@ -95,7 +95,8 @@ _BY_LOOK = re.compile(
 _IN_URL = re.compile(
     r"(?P<start>[?&](?:sig|(?:x-amz-|x-goog-)?signature)="
     r"|[?&]key=(?![\w%+=-]*+[/.]\w)"  # not the key of a file
-    r"(?=[\w%+=-]{16})(?!(?-i:[a-z_-]++)(?![\w%+=]))"  # not a short id, and not plain words
+    r"(?=[\w%+=-]{16}|[a-z]*+\d++[a-z])"  # not a short id, whose digits come last
+    r"(?!(?-i:[a-z_-]++)(?![\w%+=]))"  # not plain words
     r"|/services/T\w{2,20}/B\w{2,20}/|/api/webhooks/\d{5,25}/|/bot\d{5,15}:)"  # Slack, Discord, Telegram
     r"(?:(?<==)[\w%+/=-]{8,}+|[\w-]{8,}+)",
     re.IGNORECASE,

@@ -88,10 +88,12 @@ def test_own_task_wins_over_one_of_the_same_name_in_default(redis_url):
     assert job.queue == "events"
 
 
-@pytest.mark.parametrize(("served", "expected"), [("default", "default"), ("other", "remote")])
+@pytest.mark.parametrize(
+    ("served", "expected"), [(("default",), "default"), (("other",), "remote"), (("default", "remote"), "remote")]
+)
 def test_worker_that_publishes_nothing_keeps_its_jobs_in_default(sync_store, redis_url, served, expected):
     """Workers of 1.6.0 only report the names of their tasks."""
-    sync_store.run(register_worker(replace(REPORT, queues=(served,), types=("remote",))))
+    sync_store.run(register_worker(replace(REPORT, queues=served, types=("remote",))))
 
     with Client(redis_url) as client, Worker([remote], redis_url=redis_url):
         eventually_sync(lambda: "remote" in sync_store.run(read_recent_catalog(0)).versions)

@@ -99,7 +99,7 @@ class TaskVersion(msgspec.Struct, frozen=True, cache_hash=True):
     served: frozenset[str]
     state: VersionState = VersionState.RUNNING
     is_replaced: bool = False
-    """True if its workers have stopped, and later ones serve the task's queue or have all their tasks.
+    """True if its workers have stopped, and later ones have all their tasks or share a queue for this task.
 
     Otherwise it may belong to a service that restarts or has scaled to zero. Two services can share a package name.
     """

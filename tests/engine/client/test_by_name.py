@@ -164,6 +164,25 @@ def test_task_leaves_default_when_its_workers_are_replaced(client, app):
     assert client.enqueue("work").queue == "mail"
 
 
+def test_task_does_not_return_to_default_when_a_later_deploy_removes_another(client):
+    work = define(queue="mail")
+    client.run(publish(define(), define("removed"), ttl_ms=0))
+    next_ms = time.time() + 0.001  # the order of two stops in one millisecond is open
+    eventually_sync(lambda: time.time() > next_ms, every_s=0.001)
+    client.run(publish(work, define("removed", queue="mail"), worker="w2", ttl_ms=0))
+    client.run(publish(work, worker="w3"))
+
+    assert client.enqueue("work").queue == "mail"
+
+
+def test_rollback_moves_a_task_out_of_default_although_it_removes_another(client):
+    send = define("send", queue="mail")
+    client.run(publish(define(), define("added"), send, ttl_ms=0))
+    client.run(publish(define(queue="mail"), send, worker="w2"))
+
+    assert client.enqueue("work").queue == "mail"
+
+
 def test_deploy_keeps_the_options_for_a_queue_whose_workers_have_stopped(client):
     work = define(priority=5)
     client.run(publish(work, queues=["default", "bulk"], ttl_ms=0))

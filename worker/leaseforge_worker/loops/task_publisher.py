@@ -41,7 +41,7 @@ class TaskPublisher:
             if not revision:
                 if {DEFAULT_QUEUE, EVERY_QUEUE}.isdisjoint(self._tasks.served_queues):
                     with suppress(ScriptFault):  # a damaged list of workers
-                        self._store.run(publish_for_old_workers(self._tasks.names()))
+                        self._store.run(publish_for_old_workers({task.name: task.queue for task in self._tasks}))
                 revision = self._store.run(call())
             self._is_published = True
             if revision != self._tasks.catalog.revision:

@@ -115,16 +115,18 @@ def _read_catalog(raw: Sequence[bytes]) -> TaskCatalog:
         versions = msgspec.json.decode(fields[b"versions"], type=dict[str, _Version])
     by_type: dict[str, tuple[TaskVersion, ...]] = {}
     later_queues: set[str] = set()
-    later_tasks: list[set[tuple[str, str]]] = []
+    later_tasks: set[tuple[str, str]] = set()
     for name in sorted(versions, key=lambda name: versions[name].rank()):
         with suppress(*_DAMAGE):
             content, state = msgspec.json.decode(fields[name.encode()], type=_Content), versions[name].state
             options = {job_type: _decode_options(text) for job_type, text in content.tasks.items()}
             served, tasks = frozenset(content.queues), {(task.app, job_type) for job_type, task in options.items()}
-            has_successor = EVERY_QUEUE in later_queues or any(tasks <= later for later in later_tasks)
+            has_successor = EVERY_QUEUE in later_queues or tasks <= later_tasks
             for job_type, task in options.items():
-                is_replaced = state >= VersionState.STOPPED and (has_successor or task.queue in later_queues)
-                by_type[job_type] = (*by_type.get(job_type, ()), TaskVersion(task, served, state, is_replaced))
+                later = by_type.get(job_type, ())
+                shares_queue = task.queue in later_queues or any(each.options.queue in served for each in later)
+                is_replaced = state >= VersionState.STOPPED and (has_successor or shares_queue)
+                by_type[job_type] = (*later, TaskVersion(task, served, state, is_replaced))
             later_queues |= served
-            later_tasks.append(tasks)
+            later_tasks |= tasks
     return TaskCatalog(fields.get(b"revision", b"").decode(errors="replace"), by_type)

@@ -155,12 +155,30 @@ def test_receiver_may_replace_a_positional_argument_of_a_plain_retry(app, client
     assert (result.get(), charges) == ("fresh", ["expired"])
 
 
-def test_retry_keeps_the_stored_arguments_if_a_change_inside_them_is_not_json(app, client):
+@pytest.mark.parametrize("option", ["key", "unique"])
+def test_change_inside_an_argument_keeps_the_job_and_its_keys(app, client, option):
+    seen = []
+
+    @app.task(bind=True, default_retry_delay=0, **{option: lambda ids: ids[0]})
+    def send(self, ids):
+        seen.append(list(ids))
+        if ids:
+            ids.pop(0)
+            raise self.retry()
+
+    result = send.delay(["a", "b"])
+    run_jobs(app)
+
+    assert (result.state, client.job(result.id).attempts, seen) == ("SUCCESS", 3, [["a", "b"], ["b"], []])
+
+
+@pytest.mark.parametrize("value", [object(), "\udc80", "x" * 2**20], ids=["object", "surrogate", "too large"])
+def test_retry_keeps_the_stored_arguments_if_a_change_inside_them_cannot_be_stored(app, client, value):
     @app.task(bind=True)
     def load(self, context):
         if self.request.retries:
             return context
-        context["session"] = object()
+        context["session"] = value
         raise self.retry()
 
     result = load.delay({"order": 7})

@@ -4,6 +4,7 @@ Each job is a hook of `on_commit`, so Django drops it at a rollback. Django has 
 last hook, or at the end of a block in a TestCase. For these, we wrap three methods of the connection.
 """
 
+import time
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import groupby
@@ -13,17 +14,18 @@ from weakref import WeakKeyDictionary
 from asgiref.sync import AsyncToSync, SyncToAsync, sync_to_async
 from django.db import transaction
 
+from leaseforge.client import pending_jobs
 from leaseforge.client.commit_order import CommitOrder, needs_order
 from leaseforge.client.django_aliases import default_options
 from leaseforge.client.pending_jobs import PendingIndex, PendingJob, has_failed_transaction, is_pending, store_pending
-from leaseforge.model.errors import LeaseforgeError, StoreUnavailable
+from leaseforge.model.errors import LeaseforgeError
 from leaseforge.tasks.django_connections import find_open_transaction, has_database
 
 T = TypeVar("T")
 
 _indexes: WeakKeyDictionary[Any, PendingIndex] = WeakKeyDictionary()
 _orders: WeakKeyDictionary[Any, CommitOrder] = WeakKeyDictionary()
-"""Only between a commit and its hooks."""
+"""From a commit until its hooks end."""
 
 
 class Transaction:
@@ -122,7 +124,7 @@ def _commit(connection: Any) -> None:
     if not jobs:
         type(connection).commit(connection)
         return
-    order = CommitOrder(connection, jobs)
+    order = CommitOrder(jobs, outer=_orders.get(connection))
     try:
         _announce(connection, order)
         type(connection).commit(connection)
@@ -148,7 +150,8 @@ def _run_hooks(connection: Any) -> None:
     """Runs the hooks in Django's order, and stores neighbouring jobs together. No error skips a job."""
     entries, connection.run_on_commit = connection.run_on_commit, []
     errors: list[Exception] = []
-    jobs, order = _list_jobs(entries), _orders.pop(connection, None)
+    jobs = _list_jobs(entries)
+    order = _orders.get(connection) if any(map(needs_order, jobs)) else None
     for pending in jobs:
         pending.leave_index()
     try:
@@ -159,6 +162,8 @@ def _run_hooks(connection: Any) -> None:
             elif not _has_outage(errors):  # each try would time out
                 errors += _store_committed(_list_jobs(group), order, outlasts_outage=True)
     finally:  # the rest after an outage, or after an error in a hook of the program
+        if order:
+            _orders.pop(connection, None)
         if rest := _list_jobs(entries):
             errors += _store_committed(rest, order, outlasts_outage=not _has_outage(errors))
     if errors and isinstance(errors[0], LeaseforgeError):
@@ -167,16 +172,12 @@ def _run_hooks(connection: Any) -> None:
 
 
 def _store_committed(jobs: list[PendingJob], order: CommitOrder | None, *, outlasts_outage: bool) -> list[Exception]:
-    if order is None:
-        return store_pending(jobs, outlasts_outage=outlasts_outage)
-    order.wait()
-    errors = store_pending(jobs, outlasts_outage=outlasts_outage)
-    order.release_if_stored()
-    return errors
+    deadline = time.monotonic() + (pending_jobs.COMMIT_RETRY_S if outlasts_outage else 0)
+    return order.store(jobs, deadline) if order and any(map(needs_order, jobs)) else store_pending(jobs, deadline)
 
 
 def _has_outage(errors: list[Exception]) -> bool:
-    return any(isinstance(error, StoreUnavailable) for error in errors)
+    return any(isinstance(error, pending_jobs.OUTAGES) for error in errors)
 
 
 def _release_savepoint(connection: Any, savepoint: str) -> None:

@@ -12,8 +12,10 @@ from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times, prev
 from leaseforge.model.errors import (
     BadInput,
     FieldProblem,
+    JournalLate,
     ReplicasUnavailable,
     StoreAccessDenied,
+    StoreFull,
     StoreUnavailable,
     pending_ids,
 )
@@ -23,6 +25,7 @@ from leaseforge.store.sync_store import SyncStore
 
 COMMIT_RETRY_S = 60.0
 """After a commit, jobs wait this long for Redis. That outlasts a restart, and a failover with Sentinel's defaults."""
+OUTAGES = (StoreUnavailable, StoreFull)
 _RETRY_PAUSE_S = 0.1
 _log = logging.getLogger("leaseforge")
 _FAILED = 3
@@ -147,9 +150,11 @@ def store_early(handle: object) -> None:
             raise errors[0]
 
 
-def store_pending(jobs: Iterable[PendingJob], *, outlasts_outage: bool = False) -> list[Exception]:
-    """Stores each job that is still pending, with one call for each queue. Logs and returns the errors."""
-    deadline = time.monotonic() + (COMMIT_RETRY_S if outlasts_outage else 0)
+def store_pending(jobs: Iterable[PendingJob], deadline: float = 0) -> list[Exception]:
+    """Stores each job that is still pending, with one call for each queue. Logs and returns the errors.
+
+    In an outage it tries until `deadline`, a monotonic time.
+    """
     groups: dict[object, list[PendingJob]] = {}
     for pending in jobs:
         pending.leave_index()
@@ -164,8 +169,9 @@ def store_pending(jobs: Iterable[PendingJob], *, outlasts_outage: bool = False) 
 def _store_group(group: Sequence[PendingJob], deadline: float) -> list[Exception]:
     store, stored, errors = group[0].store, dict[int, Stored](), []
     if store is not None:
+        jobs = [pending.job for pending in group]
         try:
-            _store_until(deadline, store, [pending.job for pending in group], stored)
+            retry_until(deadline, jobs, lambda: store.run(enqueue_with_times(jobs, stored)))
         except Exception as error:
             errors.append(error)
     for position, pending in enumerate(group):
@@ -182,12 +188,13 @@ def _store_group(group: Sequence[PendingJob], deadline: float) -> list[Exception
     return errors
 
 
-def _store_until(deadline: float, store: SyncStore, jobs: Sequence[NewJob], stored: dict[int, Stored]) -> None:
+def retry_until(deadline: float, jobs: Sequence[NewJob], call: Callable[[], None]) -> None:
+    """Repeats a call for committed jobs while Redis is unavailable or full."""
     for tries in itertools.count(1):
         try:
-            return store.run(enqueue_with_times(jobs, stored))
-        except StoreUnavailable as error:
-            if len(stored) == len(jobs) or _may_pass_preview(error, jobs) or time.monotonic() >= deadline:
+            return call()
+        except OUTAGES as error:
+            if not _is_worth_waiting(error, jobs) or time.monotonic() >= deadline:
                 raise
             if tries == 1:  # now, because a web server may kill a process that waits
                 for job in jobs:
@@ -195,11 +202,11 @@ def _store_until(deadline: float, store: SyncStore, jobs: Sequence[NewJob], stor
         time.sleep(_RETRY_PAUSE_S)
 
 
-def _may_pass_preview(error: StoreUnavailable, jobs: Sequence[NewJob]) -> bool:
-    """Such an error does not stop later transactions before their commit, so a wait would block every request."""
+def _is_worth_waiting(error: Exception, jobs: Sequence[NewJob]) -> bool:
+    """False for errors that the check before a commit does not find, because every request would then wait."""
     if isinstance(error, ReplicasUnavailable):
-        return any(job.durability == Durability.REPLICATED for job in jobs)
-    return isinstance(error, StoreAccessDenied)
+        return all(job.durability != Durability.REPLICATED for job in jobs)
+    return not isinstance(error, StoreAccessDenied | JournalLate)
 
 
 def _duplicate_keys(job: NewJob) -> list[_Key]:

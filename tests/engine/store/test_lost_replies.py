@@ -57,9 +57,11 @@ async def preview(door: AnyStore, live_queue: LiveQueue) -> None:
 
 
 async def update_commits(door: AnyStore, live_queue: LiveQueue) -> None:
-    await door.run(update_commits_call(live_queue.name, b"first", [], keep_ms=60_000))
+    await door.run(update_commits_call(live_queue.name, ("first", {1: 2}), "", keep_ms=60_000))
 
-    assert await door.run(update_commits_call(live_queue.name, b"second", [b"first"], keep_ms=60_000)) == [b"second"]
+    [entry] = await door.run(update_commits_call(live_queue.name, ("second", {1: 3}), "first", keep_ms=60_000))
+
+    assert (entry.job_id, entry.requests) == ("second", {1: 3})
 
 
 async def enqueue_plain(door: AnyStore, live_queue: LiveQueue) -> None:

@@ -3,21 +3,30 @@
 -- See client/commit_order.py. The key is in the family `idem`, which the ACL of each producer allows.
 --
 -- keys guard
--- ARGV[1] keep_ms int the lifetime of an entry
--- ARGV[2] added   bytes an entry, or empty
--- ARGV[3...] removed bytes
--- returns all entries, oldest first
+-- ARGV[1] keep_ms  int the lifetime of an entry
+-- ARGV[2] removed  text a job id, or empty
+-- ARGV[3] added    text a job id, or empty
+-- ARGV[4] requests bytes those of the added entry
+-- returns for each entry: its expiry in ms, its job id, its requests
 -- uses queue
 -- flags allow-oom
 local function update_commits(K, A)
-  local key = PREFIX .. 'idem:commit:order'
-  redis.call('ZREMRANGEBYSCORE', key, '-inf', NOW_TEXT)
-  for i = 3, #A do
-    redis.call('ZREM', key, A[i])
-  end
+  local key = PREFIX .. 'idem:commit:entries'
   if A[2] ~= '' then
-    redis.call('ZADD', key, text(NOW + tonumber(A[1])), A[2])
+    redis.call('HDEL', key, A[2])
+  end
+  if A[3] ~= '' then
+    redis.call('HSET', key, A[3], text(NOW + tonumber(A[1])) .. ' ' .. A[4])
     redis.call('PEXPIRE', key, A[1])
   end
-  return redis.call('ZRANGE', key, 0, -1)
+  local stored, entries = redis.call('HGETALL', key), {}
+  for i = 1, #stored, 2 do
+    local expiry, requests = string.match(stored[i + 1], '^(%d+) (.*)$')
+    if tonumber(expiry) > NOW then
+      entries[#entries + 1] = { tonumber(expiry), stored[i], requests }
+    else
+      redis.call('HDEL', key, stored[i])
+    end
+  end
+  return entries
 end

@@ -20,7 +20,7 @@ from leaseforge.celery import Celery
 from leaseforge.celery.exceptions import NotSupported
 from leaseforge.client.default import redirect_to
 from leaseforge.django.compat import TaskResultDoesNotExist
-from leaseforge.model.errors import ReplicasUnavailable, StoreAccessDenied
+from leaseforge.model.errors import ReplicasUnavailable, StoreAccessDenied, StoreFull
 from shop import tasks
 from shop.checks import URL, count_stored, enqueue_in_every_way, options
 
@@ -335,7 +335,7 @@ class WithCommits(Cases, TransactionTestCase):
 
             assert self.run_notes() == expected
 
-    def test_commit_waits_only_for_other_connections_with_its_key(self):
+    def test_commit_waits_only_for_commits_with_its_key(self):
         self.enterContext(mock.patch("leaseforge.client.commit_order.MAX_WAIT_S", 3600))
         ordered = self.note.using(key="ada", ordered=True)
         with self.assertRaises(IntegrityError), self.assertLogs("leaseforge"), transaction.atomic():
@@ -345,34 +345,76 @@ class WithCommits(Cases, TransactionTestCase):
 
         with transaction.atomic():
             transaction.on_commit(lambda: self.commit_in_thread(partial(ordered.using(key="bob").enqueue, 7)).join())
-            transaction.on_commit(transaction.atomic(partial(ordered.enqueue, 2)))
-            ordered.enqueue(3)
+            ordered.enqueue(2)
+            transaction.on_commit(transaction.atomic(partial(ordered.enqueue, 3)))
             transaction.on_commit(lambda: self.commit_in_thread(partial(ordered.enqueue, 4)).join())
 
         assert [number for number in self.run_notes() if number != 7] == [1, 2, 3, 4]
 
+    def test_commit_in_a_hook_follows_its_outer_commit_and_those_that_wait_for_it(self):
+        ordered, threads = self.note.using(key="ada", ordered=True), []
+        with transaction.atomic():
+            transaction.on_commit(lambda: threads.append(self.commit_in_thread(partial(ordered.enqueue, 2))))
+            transaction.on_commit(transaction.atomic(partial(ordered.enqueue, 3)))
+            ordered.enqueue(1)
+        threads[0].join()
+
+        assert self.run_notes() == [1, 2, 3]
+
+    def test_commit_keeps_its_place_through_an_outage(self):
+        ordered, threads, run = self.note.using(key="ada", ordered=True), [], self.redis.store.run
+        outage = [StoreUnavailable("down")]
+
+        def fail_once_after_the_commit(work):
+            if outage and not connection.in_atomic_block and connection.get_autocommit():
+                raise outage.pop()
+            return run(work)
+
+        def commit_second():
+            with mock.patch.object(self.redis.store, "run", fail_once_after_the_commit):
+                threads.append(self.commit_in_thread(partial(ordered.enqueue, 2)))
+
+        with transaction.atomic():
+            transaction.on_commit(commit_second)
+            ordered.enqueue(1)
+        threads[0].join()
+
+        assert self.run_notes() == [1, 2]
+
+    def test_ordered_or_debounced_job_adds_one_call_to_its_commit(self):
+        for job_options in ({"key": "ada", "ordered": True}, {"unique": "ada", "debounce": 60}):
+            with mock.patch.object(self.redis.store, "run", wraps=self.redis.store.run) as run:
+                for number in range(3):
+                    with transaction.atomic():
+                        self.note.using(**job_options).enqueue(number)
+
+            assert run.call_count == 3 * len(["check", "announce", "store"])
+
+    def commit_and_die(self, task):
+        """Leaves the commit's entry in Redis, without its job."""
+        with self.assertLogs("leaseforge"), mock.patch("leaseforge.client.commit_order.store_pending", return_value=[]):
+            transaction.atomic(task.enqueue)(1)
+
     def test_commit_of_a_dead_process_delays_its_key_only_once(self):
         ordered = self.note.using(key="ada", ordered=True)
-        with mock.patch("leaseforge.client.commit_order.CommitOrder.release"), transaction.atomic():
-            ordered.enqueue(1)
+        self.commit_and_die(ordered)
 
         for number, max_wait_s in ((2, 0.01), (3, 3600)):
             with mock.patch("leaseforge.client.commit_order.MAX_WAIT_S", max_wait_s):
                 self.commit_in_thread(partial(ordered.enqueue, number)).join()
 
-        assert self.run_notes() == [1, 2, 3]
+        assert self.run_notes() == [2, 3]
 
     def test_commits_behind_a_dead_process_keep_their_order(self):
         ordered, threads = self.note.using(key="ada", ordered=True), []
-        with mock.patch("leaseforge.client.commit_order.CommitOrder.release"):
-            self.commit_in_thread(partial(ordered.enqueue, 1)).join()
+        self.commit_and_die(ordered)
 
         with mock.patch.multiple("leaseforge.client.commit_order", MAX_WAIT_S=0.01, _TURN_S=3600), transaction.atomic():
             transaction.on_commit(lambda: threads.append(self.commit_in_thread(partial(ordered.enqueue, 3))))
             ordered.enqueue(2)
         threads[0].join()
 
-        assert self.run_notes() == [1, 2, 3]
+        assert self.run_notes() == [2, 3]
 
     def test_outage_before_the_commit_of_an_ordered_job_rolls_the_rows_back(self):
         with self.assertRaises(StoreUnavailable), self.assertLogs("leaseforge"), transaction.atomic():
@@ -385,7 +427,7 @@ class WithCommits(Cases, TransactionTestCase):
     def test_jobs_outlast_an_outage_at_the_commit(self):
         with self.assertLogs("leaseforge", "WARNING") as logs, transaction.atomic():
             jobs = enqueue_in_every_way()
-            self.fail_next_calls(StoreUnavailable("down"), ReplicasUnavailable("no replica"), StoreUnavailable("down"))
+            self.fail_next_calls(StoreUnavailable("down"), ReplicasUnavailable("no replica"), StoreFull("full"))
 
         assert count_stored(jobs) == 4
         assert f"job {jobs[0].id} " in logs.output[0]

@@ -15,6 +15,7 @@ from leaseforge import AsyncSteps, Client, PermanentFailure, Steps, Worker, curr
 from leaseforge.model.steps import Child
 from leaseforge.tasks.child_matching import describe_items, digest_job, match_children
 from leaseforge.testing import EagerClient, run_task
+from tests.support import eventually_sync
 
 NAMES = ["ada", "bob", "cyd"]
 
@@ -315,6 +316,13 @@ def note(file: str, name: str) -> None:
         raise ConnectionError
 
 
+def note_beside_others(file: str, name: str) -> None:
+    """A step that fails at once would keep the others from starting."""
+    if name == "cyd" and current_context().attempt == 1:
+        eventually_sync(lambda: Path(file).exists() and len(Path(file).read_text().split()) == 2)
+    note(file, name)
+
+
 def list_names():
     return ["ada", "cyd", "bob"] if current_context().attempt == 1 else ["bob", "ada", "cyd"]
 
@@ -334,7 +342,8 @@ def charge_isolated(file: str) -> None:
 async def charge_in_parallel(file: str) -> None:
     await AsyncSteps().run("begin", int)
     names = ["cyd", "ada", "bob"] if current_context().attempt == 1 else ["bob", "ada", "cyd"]
-    await asyncio.gather(*(AsyncSteps().run(f"charge {n}", note, file, name) for n, name in enumerate(names)))
+    charges = (AsyncSteps().run(f"charge {n}", note_beside_others, file, name) for n, name in enumerate(names))
+    await asyncio.gather(*charges)
 
 
 @pytest.mark.slow

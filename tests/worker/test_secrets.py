@@ -55,6 +55,7 @@ def _stored(url: str) -> dict[bytes, str]:
             b"list": lambda key: client.lrange(key, 0, -1),
             b"zset": lambda key: client.zrange(key, 0, -1),
             b"stream": client.xrange,
+            b"none": lambda _: None,  # it has just expired
         }
         return {key: repr(read[client.type(key)](key)) for key in client.scan_iter(count=1000)}
 

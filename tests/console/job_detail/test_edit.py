@@ -101,7 +101,7 @@ async def test_nothing_changed_is_a_plain_retry_and_leaves_every_byte(operator: 
 async def test_a_masked_value_typed_over_is_replaced_and_not_shown(operator: Visitor, store: Store) -> None:
     job_id = await dead_job(store)
 
-    preview = await edit(operator, job_id, lambda text: text.replace("•••••• 1", "correct horse"))
+    preview = await edit(operator, job_id, lambda text: text.replace("•••••• #1", "correct horse"))
     assert "correct horse" not in AREA.sub("", preview.text)
     assert "•••••• new" in preview.text
     await send(operator, job_id, preview.text)
@@ -121,10 +121,10 @@ async def test_a_masked_value_typed_over_is_replaced_and_not_shown(operator: Vis
         (lambda _: "", "The payload is empty: line 1, column 1."),
         (lambda _: "[" * 129 + "]" * 129, "Nested deeper than 128 levels"),
         (
-            lambda text: text.replace('"name": "Ada"', '"note": "•••••• 1"'),
+            lambda text: text.replace('"name": "Ada"', '"note": "•••••• #1"'),
             "cannot move to where it would not be masked",
         ),
-        (lambda text: text.replace("•••••• 1", "•••••• 7"), "not a known masked value"),
+        (lambda text: text.replace("•••••• #1", "•••••• #7"), "not a known masked value"),
         (lambda _: '"' + "x" * 300_000 + '"', "At most 256.0 KiB"),
         (lambda _: "<script>alert(1)</script>", "Invalid character: line 1, column 1."),
     ],
@@ -231,3 +231,17 @@ async def test_a_viewer_cannot_edit(visit: Callable[[Role], Any], store: Store) 
     for path in ("edit", "edit/retry"):
         assert (await viewer.post(f"/console/jobs/{job_id}/{path}", operation="rev-3", payload="{}")).status_code == 403
     assert (await job_of(store, job_id)).payload == PAYLOAD
+
+
+async def test_editor_of_1_6_0_cannot_put_one_secret_in_place_of_another(operator, store):
+    payload = b'{"url": "https://ada:hunter2@example.org", "password": "swordfish"}'
+    job_id = await dead_job(store, payload)
+    path = f"/console/jobs/{job_id}/edit"
+    fields = hidden_fields((await operator.get(path)).text, path)
+    old_text = '{"url": "https://ada:hunter2@example.org", "password": "•••••• 1"}'
+
+    answer = await operator.post(f"{path}/retry", fields, payload=old_text)
+
+    job = await job_of(store, job_id)
+    assert (job.state, job.payload) == (JobState.DEAD, payload)
+    assert "open the editor again" in words(answer.text)

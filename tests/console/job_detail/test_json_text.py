@@ -32,23 +32,23 @@ def test_secrets_come_back_to_where_their_markers_stand() -> None:
     marked, values = with_markers(TEXT)
 
     assert [value.raw for value in values] == ['"x"', "[1, 2]"]
-    assert '"tokens": "•••••• 2"' in marked
+    assert '"tokens": "•••••• #2"' in marked
     assert restored(marked, values) == (TEXT, None)
-    assert restored('{"secret": {"x": ["•••••• 1"]}}', values) == ('{"secret": {"x": ["x"]}}', None)
+    assert restored('{"secret": {"x": ["•••••• #1"]}}', values) == ('{"secret": {"x": ["x"]}}', None)
 
 
 @pytest.mark.parametrize(
     "text",
     [
-        '{"note": "•••••• 1"}',  # it would be there for all to read
-        '["•••••• 1"]',
-        '"•••••• 1"',
-        '{"max_tokens": "•••••• 1", "password": "•••••• 3"}',
+        '{"note": "•••••• #1"}',  # it would be there for all to read
+        '["•••••• #1"]',
+        '"•••••• #1"',
+        '{"max_tokens": "•••••• #1", "password": "•••••• #3"}',
         '{"password": "••••••"}',
         '{"password": "[masked]"}',  # copied from a job's page
-        '{"password": "Bearer •••••• 1"}',
-        '{"password": "•••••• 0"}',
-        '{"user": {"name": "•••••• 2"}}',
+        '{"password": "Bearer •••••• #1"}',
+        '{"password": "•••••• #0"}',
+        '{"user": {"name": "•••••• #2"}}',
     ],
 )
 def test_a_marker_counts_only_where_its_value_is_masked_again(text: str) -> None:
@@ -59,7 +59,7 @@ def test_a_marker_counts_only_where_its_value_is_masked_again(text: str) -> None
 
 
 def test_a_text_of_the_payload_is_never_taken_for_a_marker() -> None:
-    text = '{"note": "•••••• 1", "log": "pin=[masked]", "password": "x"}'
+    text = '{"note": "•••••• #1", "log": "pin=[masked]", "password": "x"}'
     marked, values = with_markers(text)
 
     whole, fault = restored(marked, values)
@@ -69,9 +69,9 @@ def test_a_text_of_the_payload_is_never_taken_for_a_marker() -> None:
 
 
 def test_new_secrets_are_not_shown_in_a_change() -> None:
-    shown = without_new_secrets('{"password": "typed", "token": "•••••• 1", "card": {"cvv": 123}}')
+    shown = without_new_secrets('{"password": "typed", "token": "•••••• #1", "card": {"cvv": 123}}')
 
-    assert json.loads(shown) == {"password": "•••••• new", "token": "•••••• 1", "card": {"cvv": "•••••• new"}}
+    assert json.loads(shown) == {"password": "•••••• new", "token": "•••••• #1", "card": {"cvv": "•••••• new"}}
 
 
 @pytest.mark.parametrize(
@@ -135,4 +135,4 @@ def test_the_arrow_of_an_excerpt_stands_under_the_fault_also_behind_escapes() ->
 def test_a_marker_of_a_url_moves_only_if_no_more_of_it_becomes_visible(name, is_allowed):
     _, values = with_markers(json.dumps({name: "postgres://app:hunter2@db"}))
 
-    assert (restored('{"target": "•••••• 1"}', values)[1] is None) is is_allowed
+    assert (restored('{"target": "•••••• #1"}', values)[1] is None) is is_allowed

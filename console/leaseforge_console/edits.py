@@ -6,12 +6,13 @@ The form carries a `fingerprint` of the values that it started with, in the hidd
 import hashlib
 import re
 from collections.abc import Mapping
+from itertools import zip_longest
 
 Texts = Mapping[str, str]
 
 
 def fingerprint(values: Texts) -> str:
-    """Returns a short hash of each value, in their order."""
+    """Returns a short hash of each value, in their order. Add new fields last, so that open forms stay valid."""
     return ".".join(map(_hash, values.values()))
 
 
@@ -31,10 +32,7 @@ def merge_edits(typed: Texts, stored: Texts, seen: str) -> tuple[dict[str, str],
     A field that the user has left alone keeps its stored value. Without a valid `seen`, every change conflicts.
     """
     values, conflicts = dict(typed), []
-    hashes = seen.split(".")
-    if len(hashes) != len(stored):
-        hashes = [""] * len(stored)
-    for name, before in zip(stored, hashes, strict=True):
+    for name, before in zip_longest(stored, seen.split(".")[: len(stored)], fillvalue=""):
         if _hash(typed[name]) == before:
             values[name] = stored[name]
         elif _hash(stored[name]) not in (before, _hash(typed[name])):

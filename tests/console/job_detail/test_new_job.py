@@ -247,3 +247,12 @@ def test_start_time_is_in_the_time_zone_of_the_user() -> None:
     draft = blank(queue="mail", job_type="echo").updated(texts={"at": "2026-01-01T09:00"})
 
     assert str(context.run(parse_job, draft, created_by="ada").at) == "2026-01-01 00:00:00+00:00"
+
+
+async def test_duplicate_keeps_a_tag_with_a_secret_as_a_mask(operator, store):
+    job = await store.run(enqueue_job(new_job("send_email", tags=("order:7", "token:hunter2"))))
+
+    page = (await operator.get(f"{PATH}?like={job.id}")).text
+
+    assert 'value="order:7, token:[masked]"' in page
+    assert "hunter2" not in page

@@ -52,7 +52,7 @@ AUDIT_OPEN = _key("audit:open")
 
 
 def account(username: str) -> str:
-    """Hash: password, roles, epoch, origin, disabled, ends_at, person, jobs_since."""
+    """Hash: password, roles, epoch, origin, disabled, ends_at, person, generation."""
     return _key(f"account:{username}")
 
 

@@ -37,7 +37,7 @@ async def import_jobs(data: JSONBody[ImportRequest], context: ActionCtx) -> Enqu
     """
 
     def convert(index: int, job: ExportedJob) -> NewJob:
-        return import_job(job, created_by=context.identity.username, prefix=f"jobs[{index}].")
+        return import_job(job, created_by=context.identity.creator, prefix=f"jobs[{index}].")
 
     # Validating 16 MB of payloads would block the event loop.
     jobs = await asyncio.to_thread(convert_jobs, data.jobs, convert)

@@ -7,7 +7,6 @@ from msgspec import UNSET, structs
 from leaseforge.model.query import JobQuery
 from leaseforge_api.dependencies import PageDep, ReaderDep
 from leaseforge_api.jobs.lists import JOB_QUERY, Arguments, JobPage, read_argument_page, read_job_page
-from leaseforge_auth.access.jobs import narrow_to_own
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 
@@ -25,7 +24,7 @@ async def index(
         return await read_argument_page(reader, job_query, arguments, page)
     if reader.identity.can(Permission.JOBS_READ):
         return await read_job_page(reader, job_query, page)
-    own = await read_job_page(reader, narrow_to_own(reader.identity, job_query), page)
+    own = await read_job_page(reader, job_query.narrow(creator=reader.identity.creator), page)
     # These numbers include the jobs of others: they would reveal whether `order:4711` exists.
     return structs.replace(own, searched=UNSET, of=UNSET if own.of is UNSET else None)
 

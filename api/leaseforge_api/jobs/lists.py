@@ -14,10 +14,11 @@ from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery, parse_query, state_named
-from leaseforge_api.dependencies import StoreDep
+from leaseforge_api.dependencies import IdentityDep, StoreDep
 from leaseforge_api.field_types import StateName, unix_ms
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageRequest, QueueFilter
+from leaseforge_auth.access.jobs import resolve_creator
 from leaseforge_control.jobs.arguments import MAX_TEXT
 from leaseforge_control.reads.reader import Reader
 
@@ -105,6 +106,7 @@ FinishedUntil = Annotated[datetime | None, QueryParameter(description="Ended bef
 
 async def read_query(
     store: StoreDep,
+    identity: IdentityDep,
     q: QueryText = "",
     queue: QueueFilter = None,
     in_states: States = None,
@@ -127,7 +129,7 @@ async def read_query(
     return (
         (await store.run(resolve_query(parse_query(q))))
         .narrow(queue=queue, state=in_states or None, group=group, type=type, tag=tag)
-        .narrow(creator=created_by, error=error, operation=operation)
+        .narrow(creator=resolve_creator(identity, created_by), error=error, operation=operation)
         .narrow(priority=None if priority_from is None else f">={priority_from}")
         .narrow(priority=None if priority_to is None else f"<={priority_to}")
         .between("created", _bound_ms(created_since), _bound_ms(created_until))

@@ -1,10 +1,8 @@
 """The authenticated caller of a request."""
 
 from dataclasses import dataclass, field
-from datetime import datetime
 from typing import Literal
 
-from leaseforge.common.times import from_unix_ms
 from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.access.queues import Queues, covers
 from leaseforge_auth.errors import NotPermitted, QueueNotPermitted
@@ -19,7 +17,7 @@ class Identity:
     For a service token, `username` is `service:` followed by the token's name. `csrf_token` is required in the forms
     of a session and empty for tokens. `token_id` and `token_name` are set for API tokens only, `time_zone` for sessions
     of users who chose one. `queues` limits changes, payloads and results. `lost_permissions` are those that a
-    service token has lost with its creator. `jobs_since_ms` is when an earlier account with this name was deleted.
+    service token has lost with its creator. `generation` counts the accounts that have had this name.
     """
 
     username: str
@@ -32,12 +30,12 @@ class Identity:
     time_zone: str = ""
     queues: Queues = None
     lost_permissions: frozenset[Permission] = frozenset()
-    jobs_since_ms: int | None = None
+    generation: int = 1
 
     @property
-    def jobs_since(self) -> datetime | None:
-        """Earlier jobs with this username belong to a deleted account."""
-        return None if self.jobs_since_ms is None else from_unix_ms(self.jobs_since_ms)
+    def creator(self) -> str:
+        """The `created_by` of the caller's jobs. A suffix such as `#2` tells it from deleted accounts with its name."""
+        return self.username if self.generation == 1 else f"{self.username}#{self.generation}"
 
     def can(self, permission: str, queue: str | None = None) -> bool:
         """Returns whether the caller has a permission, in `queue` if one is given."""

@@ -25,7 +25,7 @@ local function account_create(K, A)
   if A[6] == '1' then
     redis.call('HSET', K.account, 'temporary', A[2])
   end
-  exclude_earlier_jobs(A[1], K.account)
+  set_generation(A[1], K.account)
   list_admin(A[1], A[3], '')
   return 'created'
 end

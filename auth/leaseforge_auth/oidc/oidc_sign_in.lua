@@ -46,7 +46,7 @@ local function oidc_sign_in(K, A)
         'email', A[5], 'created_at', text(NOW), 'changed_at', text(NOW), 'last_login_at', text(NOW))
       redis.call('SADD', K.accounts, name)
       redis.call('SET', K.person, name)
-      exclude_earlier_jobs(name, prefix .. name)
+      set_generation(name, prefix .. name)
       list_admin(name, A[2], '')
       return { 'created', name, epoch }
     end

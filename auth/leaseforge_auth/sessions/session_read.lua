@@ -8,7 +8,7 @@
 -- ARGV[1] idle_ms      int   lifetime without a request
 -- ARGV[2] absolute_ms  int   lifetime since the login
 -- ARGV[3] extend       int   1: this request counts as activity, 0: background polling
--- returns username, roles, time zone, jobs_since; nothing if the session has ended
+-- returns username, roles, time zone, generation; nothing if the session has ended
 -- flags optional-writes
 -- uses account_status
 local function session_read(K, A)
@@ -19,7 +19,7 @@ local function session_read(K, A)
   end
   -- KEYS cannot list the account, because only the session names it. All lf-auth keys share one slot.
   local account = string.sub(KEYS[1], 1, -6) .. 'account:' .. session[1]
-  local known = redis.call('HMGET', account, 'roles', 'epoch', 'disabled', 'time_zone', 'ends_at', 'jobs_since')
+  local known = redis.call('HMGET', account, 'roles', 'epoch', 'disabled', 'time_zone', 'ends_at', 'generation')
   local left = (tonumber(session[3]) or 0) + absolute - NOW
   if known[2] ~= session[2] or is_blocked(known[3], known[5]) or left <= 0 then
     redis.pcall('UNLINK', K.session)

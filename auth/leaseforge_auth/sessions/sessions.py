@@ -81,7 +81,7 @@ class Sessions:
         )
         if found is None:
             return None
-        username, grants, time_zone, jobs_since = found
+        username, grants, time_zone, generation = found
         roles, token = decode_roles(grants), csrf.token_for(session_id)
         return Identity(
             username,
@@ -91,7 +91,7 @@ class Sessions:
             token,
             time_zone=time_zone,
             queues=decode_queues(grants),
-            jobs_since_ms=int(jobs_since) if jobs_since else None,
+            generation=int(generation or 1),
         )
 
     async def ended(self, session_ids: Sequence[str]) -> frozenset[str]:

@@ -69,7 +69,7 @@ def open_session(
 
 
 def read_session(session_id: str, *, idle_ms: int, absolute_ms: int, extend: bool) -> Call[tuple[str, ...] | None]:
-    """Returns username, stored roles, time zone and `jobs_since` of the account, or None if the session has ended."""
+    """Returns username, stored roles, time zone and `generation` of the account, or None if the session has ended."""
 
     def read(raw: Sequence[bytes]) -> tuple[str, ...] | None:
         return tuple(value.decode() for value in raw) or None

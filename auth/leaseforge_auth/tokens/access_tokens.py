@@ -71,7 +71,7 @@ class AccessTokens:
         account = await self._accounts.get((claims.username, claims.jti))
         if account is None or account.epoch != claims.epoch:
             raise NotAuthenticated("the token is no longer valid: log in again", had_credential=True)
-        return _identity(claims.username, account.roles, account.queues, account.jobs_since_ms), claims
+        return _identity(claims.username, account.roles, account.queues, account.generation), claims
 
     async def revoke(self, claims: Claims, *, now_s: float) -> ResultCode:
         """Revokes a token. Returns ok, or already_done if it was revoked before."""
@@ -85,5 +85,5 @@ def _spend(claims: Claims, now_s: float) -> Call[ResultCode]:
 
 
 @lru_cache(1024)
-def _identity(username: str, roles: tuple[Role, ...], queues: Queues, jobs_since_ms: int | None) -> Identity:
-    return Identity(username, roles, permissions_of(roles), "token", queues=queues, jobs_since_ms=jobs_since_ms)
+def _identity(username: str, roles: tuple[Role, ...], queues: Queues, generation: int) -> Identity:
+    return Identity(username, roles, permissions_of(roles), "token", queues=queues, generation=generation)

@@ -7,7 +7,7 @@
 -- keys guard, token
 -- ARGV[1] digest  text  sha256 of the secret
 -- ARGV[2] login_within  int  ms after the last login; for service tokens of single sign-on accounts
--- returns name, kind, owner, roles, permissions, expires_at, the account's roles and jobs_since; nothing for an invalid token; or only login_due
+-- returns name, kind, owner, roles, permissions, expires_at, the account's roles and generation; nothing for an invalid token; or only login_due
 -- flags optional-writes
 -- uses api_token
 local function api_token_read(K, A)
@@ -20,7 +20,7 @@ local function api_token_read(K, A)
   if expires > 0 and expires <= NOW then
     return {}
   end
-  local roles, login_due_at, jobs_since = read_creator(token[3], token[4], token[7], token[10], A[2])
+  local roles, login_due_at, generation = read_creator(token[3], token[4], token[7], token[10], A[2])
   if token[3] ~= 'service' then
     if not roles then
       return {}
@@ -33,5 +33,5 @@ local function api_token_read(K, A)
     redis.pcall('HSET', K.token, 'last_used_at', text(NOW))
   end
   return { token[2] or '', token[3] or '', token[4] or '', token[5] or '', token[6] or '', text(expires), roles or '',
-    jobs_since or '' }
+    generation or '' }
 end

@@ -3,11 +3,11 @@
 -- Returns the current roles of the account of an access token, unless the token was revoked.
 --
 -- keys guard, account, spent
--- returns roles, epoch, jobs_since; nothing for an unknown, disabled or ended account or a revoked token
+-- returns roles, epoch, generation; nothing for an unknown, disabled or ended account or a revoked token
 -- flags no-writes
 -- uses account_status
 local function token_read(K, A)
-  local account = redis.call('HMGET', K.account, 'roles', 'epoch', 'disabled', 'ends_at', 'jobs_since')
+  local account = redis.call('HMGET', K.account, 'roles', 'epoch', 'disabled', 'ends_at', 'generation')
   if not account[2] or is_blocked(account[3], account[4]) or redis.call('EXISTS', K.spent) == 1 then
     return {}
   end

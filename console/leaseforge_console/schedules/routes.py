@@ -126,7 +126,7 @@ async def _save(ctx: RequestContext, form: ScheduleForm) -> Response[Any]:
     try:
         if form.stored is None:
             await _check_name_is_free(ctx.store, name)
-        info = await actions.save_schedule(ctx.action, name, form.to_job(ctx.user), form.to_schedule())
+        info = await actions.save_schedule(ctx.action, name, form.to_job(ctx.identity.creator), form.to_schedule())
     except BadInput as error:
         form.errors = by_field(error)
         return await _render_form(ctx, form, status=422)

@@ -14,7 +14,6 @@ from leaseforge.model import limits
 from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.identity import Identity
-from leaseforge_auth.access.jobs import narrow_to_own
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.jobs.arguments import find_words, parse_words
@@ -87,7 +86,7 @@ async def limit_to_payloads(store: Store, identity: Identity, query: JobQuery) -
     if not (identity.can(Permission.PAYLOADS_READ) and identity.can(Permission.JOBS_READ)):
         if not identity.can(Permission.JOBS_READ_OWN):
             raise NotPermitted(Permission.PAYLOADS_READ)
-        query = narrow_to_own(identity, query)
+        query = query.narrow(creator=identity.creator)
     return await limit_query(store, identity, query)
 
 

@@ -1,7 +1,6 @@
 """Reads from Redis for one caller, and from the Postgres journal the jobs that Redis no longer has."""
 
 from dataclasses import dataclass, replace
-from datetime import UTC
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from leaseforge.core.queries.jobs import get_job
@@ -15,7 +14,7 @@ from leaseforge.model.steps import Step, StepKind, StepNotFound
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call, Plan
 from leaseforge_auth.access.identity import Identity
-from leaseforge_auth.access.jobs import check_readable, may_read_payload
+from leaseforge_auth.access.jobs import check_readable, may_read_payload, resolve_creator
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.reads.argument_search import ArgumentPage, search_arguments
 from leaseforge_control.reads.queries import limit_search
@@ -86,13 +85,11 @@ class Reader:
 
         A producer finds only its own jobs. A search by field covers the caller's queues.
         """
+        created_by = resolve_creator(self.identity, created_by)
         if not self.identity.can(Permission.JOBS_READ):
-            if created_by not in (None, self.identity.username):
+            if created_by not in (None, self.identity.creator):
                 return None
-            created_by = self.identity.username
-            if since := self.identity.jobs_since:
-                start = filters.get("created_from") or since
-                filters["created_from"] = max(since, start.replace(tzinfo=start.tzinfo or UTC))
+            created_by = self.identity.creator
         if self.history is None:
             return None
         queues: tuple[str, ...] | None = (queue,) if queue else None

@@ -6,6 +6,7 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.schedules.actions import run_schedule
 from leaseforge_auth import keys
 from leaseforge_auth.access.jobs import is_creator
 from leaseforge_auth.access.permissions import Role
@@ -54,7 +55,13 @@ async def test_new_producer_has_only_its_own_jobs(client, store, old_job, origin
     assert (await client.get(f"/api/jobs/{new_job}", headers=ada)).json()["result"] == RESULT
     assert (await client.get(f"/api/jobs/{old_job}", headers=ada)).status_code == 404
     assert (await client.post(f"/api/jobs/{old_job}/signals", json={"name": "go"}, headers=ada)).status_code == 404
-    for query in ("", "arguments=rome", "created_since=2020-01-01T00:00:00Z", "q=created:>2020-01-01"):
+    for query in (
+        "",
+        "arguments=rome",
+        "created_by=ada",
+        "created_since=2020-01-01T00:00:00Z",
+        "q=created:>2020-01-01",
+    ):
         assert [job["id"] for job in (await client.get(f"/api/jobs?{query}", headers=ada)).json()["items"]] == [new_job]
 
 
@@ -71,6 +78,30 @@ async def test_session_of_a_new_account_is_not_the_creator(client, store, old_jo
     session = await sessions.create(await store.run(read_account("ada")))
 
     assert not is_creator(await sessions.read(session.id), await store.run(get_job(old_job)))
+
+
+async def test_new_producer_does_not_own_later_jobs_of_the_old_schedules(client, store):
+    old = await add_ada(client, store, Role.OPERATOR)
+    await client.put("/api/schedules/report", json={"cron": "0 3 * * *", "job": {"type": "page"}}, headers=old)
+    await store.run(delete_account("ada"))
+    ada = await add_ada(client, store, Role.PRODUCER)
+
+    await store.run(run_schedule("report"))
+    job = await claim_next(store, "default")
+
+    assert (await client.get(f"/api/jobs/{job.id}", headers=ada)).status_code == 404
+    assert (await client.get("/api/jobs", headers=ada)).json()["items"] == []
+
+
+async def test_each_account_with_a_name_has_its_own_creator_and_idempotency_keys(client, store):
+    creators = []
+    for _ in range(3):
+        ada = await add_ada(client, store, Role.PRODUCER)
+        job = (await client.post("/api/jobs", json={"type": "page"}, headers=ada | {"Idempotency-Key": "1"})).json()
+        creators.append((await client.get(f"/api/jobs/{job['id']}", headers=ada)).json()["created_by"])
+        await store.run(delete_account("ada"))
+
+    assert creators == ["ada", "ada#2", "ada#3"]
 
 
 async def test_account_that_redis_lost_keeps_its_jobs(client, store, redis_client):

@@ -406,10 +406,10 @@ async def test_each_login_takes_the_queues_from_the_groups(site: Site, fake: Fak
     assert (await account(store)).queues is None
 
 
-async def test_account_with_the_name_of_a_deleted_one_owns_only_later_jobs(site, fake, store):
+async def test_account_with_the_name_of_a_deleted_one_is_another_creator(site, fake, store):
     await store.run(create_account(ADA, password_hash="", roles=[Role.PRODUCER], origin="api"))
     await store.run(delete_account(ADA))
 
     await enter(site, fake, groups=["ops"])
 
-    assert (await store.run(read_token(ADA, "jti"))).jobs_since_ms is not None
+    assert (await store.run(read_token(ADA, "jti"))).generation == 2

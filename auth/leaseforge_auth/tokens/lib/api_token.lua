@@ -1,14 +1,14 @@
 -- Shared by the scripts for API tokens.
 -- uses account_status
 
--- Returns the roles of a token's creator, the time at which the creator must have logged in again, and `jobs_since`.
+-- Returns the roles of a token's creator, the time at which the creator must have logged in again, and `generation`.
 -- The roles are '' once a login is due. A personal token stores `login_within`; a service token uses the server's.
 -- Returns nothing if the account is deleted, disabled, has ended, was removed from the settings, or was logged out
 -- everywhere after the token was created.
 local function read_creator(kind, owner, created_at, login_within, service_login_within)
   -- KEYS cannot list the account, because only the token names it. All lf-auth keys share one slot.
   local account = redis.call('HMGET', string.sub(KEYS[1], 1, -6) .. 'account:' .. (owner or ''), 'epoch', 'disabled',
-    'ends_at', 'created_at', 'logged_out_at', 'roles', 'last_login_at', 'origin', 'jobs_since')
+    'ends_at', 'created_at', 'logged_out_at', 'roles', 'last_login_at', 'origin', 'generation')
   local created = tonumber(created_at) or 0
   local is_revoked = created < (tonumber(account[4]) or 0) or created <= (tonumber(account[5]) or 0)
   local is_removed = account[8] == 'settings' and account[6] == ''

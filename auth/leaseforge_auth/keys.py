@@ -26,6 +26,7 @@ SCRIPT_KEYS = {
     "login": "hash",  # a pending login: browser, nonce, verifier, target, is_local, challenge
     "owned": "zset",  # id -> created, of the tokens of one account
     "person": "string",  # username of a user of the provider
+    "service_ends": "hash",  # name -> id, owner and end of the last service token
     "services": "hash",  # name -> id of service tokens
     "session": "hash",  # a session; in oidc scripts the session at the provider: person, has_token
     "sessions": "zset",  # digest -> created, of one account
@@ -80,6 +81,8 @@ API_TOKENS = _key("tokens")
 """Zset: ids of all API tokens by creation time."""
 SERVICES = _key("services")
 """Hash: name of a service token -> id of the newest one."""
+SERVICE_ENDS = _key("service_ends")
+"""Hash: name of a service token -> id, owner and end of the last one. The end is 0 if it never expires."""
 
 FIXED_KEYS = {
     "guard": GUARD,
@@ -87,6 +90,7 @@ FIXED_KEYS = {
     "entries": AUDIT,
     "head": AUDIT_HEAD,
     "open": AUDIT_OPEN,
+    "service_ends": SERVICE_ENDS,
     "services": SERVICES,
     "tokens": API_TOKENS,
 }

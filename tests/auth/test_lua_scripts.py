@@ -62,6 +62,7 @@ from leaseforge_auth.tokens.api_tokens import (
     _create,
     _list,
     _read,
+    _read_ended,
     _revoke,
     _show,
     list_expiring_tokens,
@@ -111,6 +112,7 @@ CALLS: list[Call[Any]] = [
     _list(None, offset=0, count=1, login_within_ms=1000),
     _show("id", owner="ada", login_within_ms=1000),
     _revoke("id", owner="ada"),
+    _read_ended("n"),
     list_expiring_tokens(datetime(2030, 1, 1, tzinfo=UTC)),
     read_service_names(),
 ]

@@ -2,7 +2,7 @@
 --
 -- Revokes an API token. With an owner, only if this account created it.
 --
--- keys guard, tokens, services, token
+-- keys guard, tokens, services, service_ends, token
 -- ARGV[1] id       text
 -- ARGV[2] owner    text  '' for any
 -- returns answer (ok, not_found)
@@ -16,12 +16,13 @@ local function api_token_revoke(K, A)
   redis.call('UNLINK', K.token)
   redis.call('ZREM', K.tokens, A[1])
   redis.call('ZREM', string.sub(KEYS[1], 1, -6) .. 'tokens:' .. token[1], A[1])
-  if token[2] == 'service' and redis.call('HGET', K.services, token[3]) == A[1] then
+  if token[2] == 'service' then
     local other = find_service_token(K.tokens, token[3])
-    if other then
-      redis.call('HSET', K.services, token[3], other)
-    else
+    if not other then
       redis.call('HDEL', K.services, token[3])
+      store_service_end(K.service_ends, token[3], A[1], token[1], NOW)
+    elseif redis.call('HGET', K.services, token[3]) == A[1] then
+      redis.call('HSET', K.services, token[3], other)
     end
   end
   return 'ok'

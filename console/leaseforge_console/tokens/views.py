@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission, Role, permissions_of
-from leaseforge_auth.tokens.api_tokens import ApiToken, TokenKind
+from leaseforge_auth.tokens.api_tokens import ApiToken, EndedToken, TokenKind
 from leaseforge_console.forms import FormData
 from leaseforge_console.users.views import PERMISSIONS, ROLES
 
@@ -28,6 +28,9 @@ class TokenForm:
     queues: str = ""
     errors: Mapping[str, str] = field(default_factory=dict)
     replaces: ApiToken | None = None
+    ended: EndedToken | None = None
+    """The last service token with this name."""
+    is_same_program: bool = False
 
     def role_options(self) -> dict[Role, str]:
         """Roles with their descriptions."""

@@ -354,3 +354,17 @@ async def test_producer_lands_on_the_account_page(visit: Callable[[Role], Any]) 
     assert 'href="/console/account"' in refused.text
     text = words((await producer.get("/console/account")).text)
     assert "Permissions Jobs View own, enqueue" in text
+
+
+async def test_name_of_a_revoked_service_token_passes_only_to_the_same_program(visit):
+    admin, path = await visit(Role.ADMIN), "/console/account/tokens/new"
+    await admin.get(path)
+    fields = {"name": "billing", "kind": "service", "role": "producer", "lifetime": "never"}
+    old_id = _TOKEN.findall((await admin.post(path, fields)).text)[0].split("_")[1]
+    await admin.post(f"/console/tokens/{old_id}/revoke")
+
+    refused = await admin.post(path, fields)
+    created = await admin.post(path, fields, ended=old_id)
+
+    assert (refused.status_code, created.status_code) == (409, 201)
+    assert f'id="ended-{old_id}"' in refused.text

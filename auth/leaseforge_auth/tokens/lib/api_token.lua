@@ -48,6 +48,11 @@ local function is_owned(id, owner)
   return redis.call('ZSCORE', string.sub(KEYS[1], 1, -6) .. 'tokens:' .. owner, id) ~= false
 end
 
+-- Jobs belong to the name of a service token, so the name is remembered after the token has ended.
+local function store_service_end(service_ends, name, id, owner, ends_at)
+  redis.call('HSET', service_ends, name, id .. ' ' .. owner .. ' ' .. text(ends_at))
+end
+
 -- Returns the id of the newest service token with this name. `services` is not enough: a replacement can expire first.
 local function find_service_token(tokens, name)
   for _, id in ipairs(redis.call('ZREVRANGE', tokens, 0, -1)) do

@@ -1,0 +1,20 @@
+-- api_token_ended: api tokens -> api tokens
+--
+-- Returns the last service token with this name, if all tokens with the name are revoked or expired.
+--
+-- keys guard, tokens, services, service_ends
+-- ARGV[1] name  text
+-- returns id, owner, ms since its end; only the id if 1.6.0 created it; nothing for an unused name or one in use
+-- flags no-writes
+-- uses api_token
+local function api_token_ended(K, A)
+  if find_service_token(K.tokens, A[1]) then
+    return {}
+  end
+  local id, owner, ends_at = string.match(redis.call('HGET', K.service_ends, A[1]) or '', '^(%S+) (%S+) (%d+)$')
+  if not id then
+    return { redis.call('HGET', K.services, A[1]) or nil }
+  end
+  -- 1.6.0 revokes a token without storing the time.
+  return { id, owner, text(ends_at == '0' and 0 or math.max(NOW - tonumber(ends_at), 0)) }
+end

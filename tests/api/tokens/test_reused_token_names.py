@@ -1,0 +1,53 @@
+"""The name of a revoked or expired service token passes on only in a rotation, or on request."""
+
+import pytest
+
+from leaseforge_auth import keys
+from leaseforge_auth.access.permissions import Role
+from tests.api.tokens.test_tokens import SHOP, make, shown
+from tests.api.users.test_reused_names import RESULT, add_ada, run_job
+
+MINUTE_MS, DAY_MS = 60_000, 86_400_000
+
+
+async def end_token(client, admin, redis_client, token, end, ms_ago):
+    if end == "revoked":
+        await client.delete(f"/api/tokens/{token['id']}", headers=admin)
+    else:
+        redis_client.delete(keys.api_token(token["id"]))
+    token_id, owner, ends_at = redis_client.hget(keys.SERVICE_ENDS, "shop").decode().split()
+    lifetime_ms = 0 if end == "revoked" else 90 * DAY_MS
+    redis_client.hset(keys.SERVICE_ENDS, "shop", f"{token_id} {owner} {int(ends_at) - lifetime_ms - ms_ago}")
+
+
+@pytest.mark.parametrize("end", ["revoked", "expired"])
+@pytest.mark.parametrize(
+    ("is_creator", "ms_ago", "is_rotation"),
+    [(True, 29 * DAY_MS, True), (True, 31 * DAY_MS, False), (False, 0, True), (False, 61 * MINUTE_MS, False)],
+)
+async def test_name_passes_on_in_a_rotation_or_on_request(
+    client, store, admin, redis_client, end, is_creator, ms_ago, is_rotation
+):
+    old = await make(client, admin, **SHOP)
+    job = (await client.post("/api/jobs", json={"type": "page", "queue": "mail"}, headers=shown(old))).json()
+    await end_token(client, admin, redis_client, old, end, ms_ago)
+    caller = admin if is_creator else await add_ada(client, store, Role.ADMIN)
+
+    answer = await client.post("/api/tokens", json=SHOP, headers=caller)
+
+    assert answer.status_code == (201 if is_rotation else 409)
+    if not is_rotation:
+        assert f'"replaces": "{old["id"]}"' in answer.json()["detail"]
+        answer = await client.post("/api/tokens", json=SHOP | {"replaces": old["id"]}, headers=caller)
+    assert (await client.get(f"/api/jobs/{job['id']}", headers=shown(answer.json()))).status_code == 200
+
+
+async def test_token_of_1_6_0_is_rotated_after_its_expiry(client, store, admin, redis_client):
+    shop = {"name": "shop", "kind": "service", "role": "producer"}
+    old = await make(client, admin, **shop)
+    job_id = await run_job(client, store, shown(old))
+    redis_client.delete(keys.api_token(old["id"]), keys.SERVICE_ENDS)
+
+    new = await make(client, admin, **shop)
+
+    assert (await client.get(f"/api/jobs/{job_id}", headers=shown(new))).json()["result"] == RESULT

@@ -63,6 +63,11 @@ class Field:
     problem: str = ""
 
     @property
+    def input_type(self) -> str | None:
+        """A date input would drop a text that is no date."""
+        return "date" if self.format == "date" and (not self.value or _has_format(self.value, "date")) else None
+
+    @property
     def options(self) -> list[tuple[str, str]] | None:
         """Values and labels of a select, or None for other fields."""
         given = ("true", "false") if self.kind == "boolean" else self.choices

@@ -280,7 +280,8 @@ async def test_dates_are_checked_and_nested_members_are_named(operator, store):
     right = await operator.submit(page, **names, **sent(day=" 2027-03-14", sent_at="2027-03-14T09:30:00Z"))
 
     assert wrong.status_code == 422
-    assert 'type="date"' in wrong.text
+    assert 'type="date"' in (await operator.get(page)).text
+    assert 'type="date"' not in wrong.text  # a browser would show it empty
     for text in ("must be a date, as in", "must be a date and time", "an object with name", "objects with name"):
         assert text in words(wrong.text)
     assert '"day": "2027-03-14"' in words(right.text)

@@ -59,7 +59,7 @@ _CHOICES = {
 class Download:
     """A chosen file, and what it would lack. `matches` is an upper bound unless `is_exact`.
 
-    `masked` of the `exported` jobs cannot be imported from it.
+    `masked` of the `exported` jobs cannot be imported from it. Unless `is_all_checked`, more jobs follow these.
     """
 
     query: JobQuery
@@ -70,6 +70,7 @@ class Download:
     is_exact: bool
     exported: int = 0
     masked: int = 0
+    is_all_checked: bool = True
 
     @property
     def limit(self) -> int:
@@ -116,7 +117,7 @@ async def choose_format(
         raise BadInput([FieldProblem("format", f"must be one of {', '.join(_CHOICES)}")])
     with_secrets = secrets and choice.format is Format.JSONL
     download = await _inspect(ctx, query, choice, with_content=payloads or with_secrets, with_secrets=with_secrets)
-    if with_secrets or download.masked or download.matches > download.limit:
+    if with_secrets or download.masked or not download.is_all_checked or download.matches > download.limit:
         return await _ask_again(ctx, download)
     return ctx.redirect(f"{HOME}{download.path}?{urlencode(download.fields)}")
 
@@ -131,10 +132,10 @@ async def _inspect(
     if choice.format is not Format.JSONL or not with_content or with_secrets:
         return download
     with ctx.console.exports.reserve(ctx.user):
-        exported, masked = await count_masked(ctx.store, limited)
-    if exported < download.limit:
+        exported, masked, is_all_checked = await count_masked(ctx.store, limited)
+    if is_all_checked and exported < download.limit:
         download = replace(download, matches=exported, is_exact=True)
-    return replace(download, exported=exported, masked=masked)
+    return replace(download, exported=exported, masked=masked, is_all_checked=is_all_checked)
 
 
 async def _ask_again(ctx: RequestContext, download: Download, reason: str = "", error: str = "") -> Response[str]:

@@ -10,6 +10,7 @@ import codecs
 import csv
 import io
 import re
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from datetime import datetime
 from enum import StrEnum
@@ -30,6 +31,8 @@ from leaseforge_control.masking import MaskedText, has_secret, masked_tag, shown
 
 MAX_JOBS = 100_000
 MAX_JOBS_WITH_PAYLOADS = 10_000
+MAX_COUNT_S = 10.0
+"""Browsers and proxies give up on a dialog after a minute."""
 
 _SIGNS = "=+-@\uff1d\uff0b\uff0d\uff20"
 _FORMULA = tuple(f"{_SIGNS}\t\r")
@@ -85,14 +88,20 @@ def max_jobs(*, with_content: bool) -> int:
     return MAX_JOBS_WITH_PAYLOADS if with_content else MAX_JOBS
 
 
-async def count_masked(store: Store, query: JobQuery) -> tuple[int, int]:
-    """Counts the jobs of a file with payloads, and those of them that cannot be imported if it is masked."""
+async def count_masked(store: Store, query: JobQuery) -> tuple[int, int, bool]:
+    """Counts the jobs of a file with payloads, and those of them that cannot be imported if it is masked.
+
+    The last value is False if the count took too long, and covers only the first jobs.
+    """
     exported = masked = 0
+    deadline = time.monotonic() + MAX_COUNT_S
     async for jobs in export_jobs(store, query, with_content=True, limit=MAX_JOBS_WITH_PAYLOADS):
         for job in jobs[: MAX_JOBS_WITH_PAYLOADS - exported]:
+            if exported and time.monotonic() > deadline:
+                return exported, masked, False
             exported += 1
             masked += await run_sized(len(job.payload or b""), _is_masked, job)
-    return exported, masked
+    return exported, masked, True
 
 
 def _is_masked(job: Job) -> bool:

@@ -416,6 +416,16 @@ async def test_masked_file_says_first_how_many_jobs_cannot_be_imported(admin, op
     assert (await admin.get("/console/export?format=csv&payloads=1&secrets=1")).is_redirect
 
 
+async def test_slow_count_of_masked_jobs_stops_and_offers_the_file(operator, store, monkeypatch):
+    await enqueue(store, count=3)
+    monkeypatch.setattr(export_file, "MAX_COUNT_S", -1)
+
+    dialog = await operator.text("/console/export?format=jsonl&payloads=1")
+
+    assert "Only 1 job was checked for secrets." in dialog
+    assert "Download anyway" in dialog
+
+
 async def test_file_with_secrets_needs_the_permission_a_reason_and_a_post(admin, operator, store):
     await enqueue(store, payload={"password": "hunter2"}, tags=("token:hunter2hunter2",))
     await settle(store, await claim_next(store, "mail"), Outcome.COMPLETE, result=b'{"api_key": "of the result"}')

@@ -34,7 +34,7 @@ class Identity:
 
     @property
     def creator(self) -> str:
-        """The `created_by` of the caller's jobs. A suffix such as `#2` tells it from deleted accounts with its name."""
+        """The `created_by` of the caller's jobs. It has a suffix such as `#2` if a deleted account had this name."""
         return self.username if self.generation == 1 else f"{self.username}#{self.generation}"
 
     def can(self, permission: str, queue: str | None = None) -> bool:

@@ -64,7 +64,7 @@ class Field:
 
     @property
     def input_type(self) -> str | None:
-        """A date input would drop a text that is no date."""
+        """A date input would drop an invalid value."""
         return "date" if self.format == "date" and (not self.value or _has_format(self.value, "date")) else None
 
     @property

@@ -17,8 +17,8 @@ _SECRET = re.compile(
     r"|bearer|cookie|sessionid|connectionstring|dsn$|cvv|cvc|cardnumber|iban|ssn$|^auth$|^pin$|^otp$"
 )
 _ABOUT_TOKENS = re.compile(
-    r"tokens?(?:usage|used|count|limit|budget|type|details|expir)|tokeni[sz](?:er|ation)"
-    r"|(?:max|min|num|total|new|input|output|prompt|completion)tokens$"
+    r"tokensused|tokens?(?:usage|count|limit|budget|type|details|expir)|tokeni[sz](?:er|ation)"
+    r"|(?:max|maxnew|(?<!ad)min|num|total|input|output|prompt|completion)tokens$"
 )
 """Parts of names that describe tokens, as in the replies of language models."""
 _SECRET_OPTION = re.compile(r"--(?!no-)[\w-]{1,64}+")

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import Enum
 from pathlib import Path
-from typing import Final, TypedDict
+from typing import Any, Final, TypedDict
 from uuid import UUID
 
 import msgspec
@@ -269,6 +269,14 @@ def test_call_is_refused_if_its_unique_key_depends_on_which_argument_a_decorator
     with pytest.raises(BadInput, match=r"supplies `session` or `name`\. Pass the arguments by keyword"):
         unclear.job(7, "Ada")
     assert unclear.job(user=7, name="Ada").unique_key == clear.job(7, "Ada").unique_key == "rename:7"
+
+
+def test_supplied_argument_is_clear_if_only_it_lacks_an_annotation():
+    @task(name="notify", unique=lambda user: user)
+    @by_keyword
+    def notify(event: Any, user: int, session): ...
+
+    assert notify.job({}, 7).unique_key == "notify:7"
 
 
 def test_decorated_task_still_needs_its_typed_arguments():

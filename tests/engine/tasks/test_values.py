@@ -381,10 +381,10 @@ class Post(BaseModel):
 @dataclass
 class Page:
     posts: list[Post]
-    readers: list[int]
+    readers: tuple[int, ...]
 
     def __post_init__(self):
-        self.readers = list(set(self.readers))
+        self.readers = tuple(set(self.readers))
 
 
 class Stack(BaseModel):
@@ -398,6 +398,17 @@ def test_validator_may_remove_duplicates_with_a_set_but_not_reverse_a_list(send)
 
     assert (sorted(page.posts[0].tags), sorted(page.readers)) == (colliding, colliding)
     assert send(Stack(items=[1, 3, 2]), Stack) is REFUSED
+
+
+class Filtered(BaseModel):
+    tags: Annotated[list[int], AfterValidator(lambda tags: list(set(tags) | {0}))]
+
+
+def test_validator_may_combine_sets():
+    @task
+    def publish(post: Filtered): ...
+
+    assert sorted(msgspec.json.decode(publish.job(Filtered(tags=[1, 2, 8])).payload)["post"]["tags"]) == [0, 1, 2, 8]
 
 
 @WAYS

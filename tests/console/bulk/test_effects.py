@@ -221,6 +221,17 @@ async def test_deletion_promises_no_undo_for_jobs_of_the_history(operator, store
     assert "You can restore 1 of them for 24 hours. 2 jobs are only in the job history." in dialog
 
 
+async def test_deletion_says_that_it_includes_results_that_no_list_shows(operator, queue):
+    job_id = queue.add(tags=("ada",))
+    queue.settle(queue.claim_one(), Outcome.COMPLETE, keep_result_ms=600_000)
+    queue.age("completed", [job_id], 2 * 86_400_000)
+    queue.sweep()
+
+    path = await prepare(operator, action="delete", q="tag:ada")
+
+    assert "1 job is kept only for its result." in await operator.text(f"{path}/run")
+
+
 @pytest.mark.parametrize(
     ("query", "noun"),
     [("state:held", "held job"), ("state:waiting", "waiting job"), ("state:scheduled -state:held", "scheduled job")],

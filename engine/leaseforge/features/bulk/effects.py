@@ -38,6 +38,9 @@ def describe_effects(operation: BulkOperation) -> list[Effect]:
     if counts.in_history:
         title = f"{plural(counts.in_history, 'job is', 'jobs are')} only in the job history."
         effects.append((title, "Such jobs are erased for good. This cannot be undone."))
+    if counts.kept:
+        title = plural(counts.kept, "job is kept only for its result.", "jobs are kept only for their results.")
+        effects.append((title, "Lists no longer show such jobs, but programs can still read them by id."))
     if counts.ordered and action in _ON_LINES:
         text = _MOVED_DEAD if operation.order.is_move_of_dead_jobs else _ON_LINES[action]
         effects.append((f"{plural(counts.ordered, 'job is', 'jobs are')} ordered.", text))

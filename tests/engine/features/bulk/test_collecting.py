@@ -9,7 +9,7 @@ import pytest
 
 from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import delete_job, retry_job
+from leaseforge.core.transitions.job_actions import delete_job, requeue_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.bulk.model import ACTION_STATES, BulkAction, BulkGroup, BulkRequest
 from leaseforge.features.bulk.rounds import FINISHED, collect_jobs, drop_progress
@@ -384,17 +384,35 @@ def end_retention(live_queue: LiveQueue, *ids: str) -> None:
     assert live_queue.sweep().trimmed == len(ids)
 
 
-@pytest.mark.parametrize("query", ["tag:ada", "tag:ada tag:eve", "key:acme", "id:{id}", "tag:ada state:completed"])
+@pytest.mark.parametrize(
+    "query", ["tag:ada", "tag:ada tag:eve", "ada", "7", "order:7", "key:acme", "creator:shop", "id:{id}", "{id}"]
+)
 def test_an_erasure_finds_a_kept_result_after_the_retention(live_queue: LiveQueue, runner: Runner, query: str) -> None:
-    erased, other = keep_result(live_queue, tags=("ada",), key="acme"), keep_result(live_queue, tags=("bob",))
+    live_queue.run(publish_search_fields({"work": ["order"]}))
+    erased = keep_result(live_queue, tags=("ada", "order:7"), key="acme", created_by="shop")
+    other = keep_result(live_queue, tags=("bob",))
     end_retention(live_queue, erased, other)
 
     deleted = runner.do("delete", q=query.format(id=erased)).counts()
     runner.do("erase", q=f"id:{erased}")
     live_queue.foreign = 1  # the totals count it as trimmed and as deleted
 
-    assert (deleted.total, deleted.done) == (1, 1)
+    assert (deleted.total, deleted.done, deleted.searched, deleted.kept) == (1, 1, 1, 1)
     assert (live_queue.raw.keys(f"*{erased}*"), live_queue.state(other)) == ([], "completed")
+    assert live_queue.raw.keys("*:index:kept:*") == [live_queue.key("index:kept:tag:bob").encode()]
+
+
+@pytest.mark.parametrize("query", ["tag:ada", "key:acme", "{id}"])
+def test_a_kept_result_that_ran_again_counts_once(live_queue: LiveQueue, runner: Runner, query: str) -> None:
+    job_id = keep_result(live_queue, tags=("ada",), key="acme")
+    end_retention(live_queue, job_id)
+    live_queue.run(requeue_job(job_id, action_id="op"))
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
+
+    counts = runner.do("delete", q=query.format(id=job_id)).counts()
+    live_queue.foreign = 1  # the totals count it as trimmed and as deleted
+
+    assert (counts.total, counts.kept) == (1, 0)
 
 
 @pytest.mark.parametrize(
@@ -416,10 +434,11 @@ def test_a_result_whose_retention_ends_during_the_count_counts_once(live_queue: 
 
 
 def test_the_list_of_kept_results_expires_with_them(live_queue: LiveQueue) -> None:
-    live_queue.raw.zadd(live_queue.key("index:kept"), {"expired": 1})
-    longer, shorter = keep_result(live_queue, keep_ms=3_600_000), keep_result(live_queue)
+    index = live_queue.key("index:kept:tag:ada")
+    live_queue.raw.zadd(index, {"expired": 1})
+    longer, shorter = keep_result(live_queue, keep_ms=3_600_000, tags=("ada",)), keep_result(live_queue, tags=("ada",))
     end_retention(live_queue, longer)
     end_retention(live_queue, shorter)
 
-    assert live_queue.raw.zrange(live_queue.key("index:kept"), 0, -1) == [shorter.encode(), longer.encode()]
-    assert 600 < live_queue.raw.ttl(live_queue.key("index:kept")) <= 3600
+    assert live_queue.raw.zrange(index, 0, -1) == [shorter.encode(), longer.encode()]
+    assert 600 < live_queue.raw.ttl(index) <= 3600

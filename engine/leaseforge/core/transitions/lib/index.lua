@@ -92,41 +92,52 @@ local function flush_index()
   end
 end
 
-local function index_tags(id, json, score)
+local function index_tags(id, json, score, prefix)
   local is_ok, tags = pcall(cjson.decode, json)
   for _, tag in ipairs(is_ok and type(tags) == 'table' and tags or {}) do
     if type(tag) == 'string' then
-      index_add('tag:' .. tag, id, score)
+      index_add(prefix .. 'tag:' .. tag, id, score)
     end
   end
 end
 
 -- Adds the entries that a job keeps for life, made from the fields of its record. The score is its `created_at`;
 -- false removes them.
-local function index_job(id, job, score)
+local function index_job(id, job, score, prefix)
+  prefix = prefix or ''
   if job.tags then
-    index_tags(id, job.tags, score)
+    index_tags(id, job.tags, score, prefix)
   end
   if job.search then
-    index_tags(id, job.search, score)
+    index_tags(id, job.search, score, prefix)
   end
   if job.created_by then
-    index_add('creator:' .. job.created_by, id, score)
+    index_add(prefix .. 'creator:' .. job.created_by, id, score)
   end
   if job.root then
-    index_add('family:' .. job.root, id, score)
+    index_add(prefix .. 'family:' .. job.root, id, score)
   end
   if job.batch then
-    index_add('batch:' .. job.batch, id, score)
+    index_add(prefix .. 'batch:' .. job.batch, id, score)
+  end
+end
+
+-- Adds the entries by which a deletion finds a job that stays only for its `keep_result`. The score is its
+-- `keep_until`; false removes them.
+local function index_kept_job(id, job, score)
+  index_job(id, job, score, 'kept:')
+  if job.key then
+    index_add('kept:key:' .. job.key, id, score)
   end
 end
 
 -- Returns the fields of a record that the index is made from, or nil. A job `is_trimmed` if its record only waits for
--- the end of `keep_result`: then it is in no set or count, and only in `index:kept`.
+-- the end of `keep_result`: then it is in no set or count, and only in `index:kept:...`.
 local function read_indexed(id)
-  local v = read_record(id, 'type', 'created_at', 'tags', 'search', 'created_by', 'root', 'batch', 'keep_until', 'fp')
+  local v = read_record(id, 'type', 'created_at', 'tags', 'search', 'created_by', 'root', 'batch', 'keep_until', 'fp',
+    'key')
   return v and { state = v[1], type = v[2], created_at = v[3], tags = v[4], search = v[5], created_by = v[6],
-    root = v[7], batch = v[8], keep_until = v[9], fp = v[10],
+    root = v[7], batch = v[8], keep_until = v[9], fp = v[10], key = v[11],
     is_trimmed = v[9] and redis.call('PTTL', record_key(id)) >= 0 }
 end
 

@@ -8,6 +8,7 @@ end
 -- Removes the expiry that trim.lua may have set, and lists the job again.
 local function persist_job(id)
   if redis.call('HDEL', record_key(id), 'keep_until') == 1 and redis.call('PTTL', record_key(id)) >= 0 then
+    index_kept_job(id, read_indexed(id), false)
     list_job(id)
     for _, suffix in ipairs(job_key_suffixes()) do
       redis.call('PERSIST', record_key(id) .. suffix)

@@ -1,6 +1,6 @@
 -- Tells the writer of the journal which jobs changed.
 -- uses settings
--- flush 6 after changed, count_member: if changes[1] and read_meta().journal then flush_changes() end
+-- flush 7 after changed, count_member: if changes[1] and read_meta().journal then flush_changes() end
 
 -- The journal's stream `changes` names the jobs that a script changed, so that they are copied to Postgres. A script
 -- calls `changed` for a job that it accepts, ends, deletes or runs again, and for one that failed, lost its lease or got

@@ -1,6 +1,6 @@
 -- Wakes idle workers, and tells busy ones of cancellations.
 -- uses settings
--- flush 5 after announce_cancellation: if cancelled_ids then publish_cancellations() end
+-- flush 6 after announce_cancellation: if cancelled_ids then publish_cancellations() end
 
 -- Wakes one idle worker: idle workers block on this list. It never holds more than one token. A wrong type is ignored
 -- here; the waiting workers report it.

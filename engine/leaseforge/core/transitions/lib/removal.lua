@@ -1,5 +1,6 @@
 -- Removes ended jobs whose retention is over.
 -- uses state, details, error_messages
+-- flush 5 after remove_ended: expire_kept_indexes()
 
 -- Other clients wait while a script reads jobs to learn their sizes. So a search ends with the job that reaches this.
 local SEARCH_BYTES = 262144
@@ -23,23 +24,31 @@ local function drop_details_before_unlisting(K, id)
   return stored_bytes
 end
 
--- Lists jobs that stay only for their `keep_result`, so that an erasure finds them. `entries` has `keep_until` and id.
-local function list_kept_jobs(entries)
-  local key = PREFIX .. 'index:kept'
-  if type(ignore_damage(redis.pcall('ZADD', key, unpack(entries)))) ~= 'number' then
+-- Removes expired jobs from an index of kept jobs, and lets the index expire with its last job.
+local function expire_kept_index(key)
+  local last_end = ignore_damage(redis.pcall('ZRANGE', key, -1, -1, 'WITHSCORES'))[2]
+  if not last_end then
     return
   end
   local expired = redis.call('ZRANGE', key, '-inf', '(' .. NOW_TEXT, 'BYSCORE', 'LIMIT', 0, 1000)
   if expired[1] then
     redis.call('ZREM', key, unpack(expired))
   end
-  redis.call('PEXPIREAT', key, text(int_or_zero(redis.call('ZRANGE', key, -1, -1, 'WITHSCORES')[2])))
+  redis.call('PEXPIREAT', key, text(int_or_zero(last_end)))
+end
+
+local function expire_kept_indexes()
+  for name in pairs(index_changes) do
+    if string.sub(name, 1, 5) == 'kept:' then
+      expire_kept_index(PREFIX .. 'index:' .. name)
+    end
+  end
 end
 
 -- Removes entries of the set `state` with their jobs. Returns the number of jobs, and whether it left entries for
 -- another call because of SEARCH_BYTES.
 local function remove_ended(K, state, ids)
-  local ended, kept, handled, read_bytes = {}, {}, 0, 0
+  local ended, unlisted, handled, read_bytes = {}, 0, 0, 0
   while handled < #ids and read_bytes < SEARCH_BYTES do
     handled = handled + 1
     local id = ids[handled]
@@ -50,10 +59,11 @@ local function remove_ended(K, state, ids)
     elseif job and state == 'completed' and int_or_zero(job.keep_until) > NOW then
       read_bytes = read_bytes + drop_details_before_unlisting(K, id)
       unlist_job(id, job)
-      kept[#kept + 1], kept[#kept + 2] = text(int_or_zero(job.keep_until)), id
+      index_kept_job(id, job, text(int_or_zero(job.keep_until)))
       for _, suffix in ipairs(job_key_suffixes()) do
         redis.call('PEXPIREAT', record_key(id) .. suffix, text(int_or_zero(job.keep_until)))
       end
+      unlisted = unlisted + 1
     else
       ended[#ended + 1] = id
       unlist_job(id, job)
@@ -67,8 +77,5 @@ local function remove_ended(K, state, ids)
     redis.call('ZREM', K[state], unpack(ids, 1, handled))
     delete_job_keys(ended)
   end
-  if #kept > 0 then
-    list_kept_jobs(kept)
-  end
-  return #ended + #kept / 2, handled < #ids
+  return #ended + unlisted, handled < #ids
 end

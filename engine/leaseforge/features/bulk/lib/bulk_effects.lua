@@ -29,6 +29,7 @@ local function describe_jobs(K, jobs, action, value)
     common_type = job.type == common_type and common_type or ''
     count_if('ordered', job.order)
     if ENDED[job.state] then
+      count_if('kept', job.keep_until and redis.call('PTTL', record_key(job.id)) >= 0)
       count_if('children', job.reply_as)
       count_if('parents', job.step and is_stopped_at_children(job))
       count_if('final_jobs', job.members and may_pass_members(job, action))

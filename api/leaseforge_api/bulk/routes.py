@@ -42,7 +42,7 @@ async def create(
     A repeated request with the same idempotency key returns the same operation.
     """
     username = context.identity.username
-    key = f"{username}\0bulk\0{idempotency_key}" if idempotency_key else uuid.uuid4().hex
+    key = f"{context.identity.creator}\0bulk\0{idempotency_key}" if idempotency_key else uuid.uuid4().hex
     operation_id = uuid.uuid5(uuid.NAMESPACE_OID, key).hex
     operation = await create_operation(
         context, operation_id, to_bulk_request(data, created_by=username), wakeup=bulk_wakeup

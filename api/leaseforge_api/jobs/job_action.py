@@ -33,8 +33,8 @@ class JobAction:
 
         The same key again changes nothing. It counts only for this caller, this job and this `name`.
         """
-        user = self.context.identity.username
-        key = f"{name}\0{user}\0{self.id}\0{self.key}" if self.key else uuid.uuid4().hex
+        creator = self.context.identity.creator
+        key = f"{name}\0{creator}\0{self.id}\0{self.key}" if self.key else uuid.uuid4().hex
         before = await self.context.store.run(get_job(self.id, with_deleted=True))
         await action(self.context, self.id, queue=before.queue, action_id=uuid.uuid5(uuid.NAMESPACE_OID, key).hex)
         return before

@@ -104,6 +104,27 @@ async def test_each_account_with_a_name_has_its_own_creator_and_idempotency_keys
     assert creators == ["ada", "ada#2", "ada#3"]
 
 
+async def test_actions_of_a_new_account_are_no_repeats_of_the_old_ones(client, store, admin):
+    job = {"type": "page"}
+    await client.put("/api/schedules/report", json={"cron": "0 3 * * *", "overlap": "allow", "job": job}, headers=admin)
+    batch = (await client.post("/api/batches", json={"then": job, "jobs": [job]}, headers=admin)).json()["id"]
+    job_id = (await client.post("/api/jobs", json=job | {"queue": "mail"}, headers=admin)).json()["id"]
+    runs, operations, states = set(), set(), []
+
+    for _ in range(2):
+        ada = await add_ada(client, store, Role.OPERATOR) | {"Idempotency-Key": "1"}
+        runs.add((await client.post("/api/schedules/report/run", headers=ada)).json()["job_id"])
+        bulk = await client.post("/api/bulk", json={"action": "retry", "q": "state:dead"}, headers=ada)
+        operations.add(bulk.json()["id"])
+        await client.post(f"/api/batches/{batch}/jobs", json={"jobs": [{"type": "member"}]}, headers=ada)
+        await settle(store, await claim_next(store, "mail"), Outcome.FAIL, max_attempts=1)
+        states.append((await client.post(f"/api/jobs/{job_id}/retry", headers=ada)).json()["status"])
+        await store.run(delete_account("ada"))
+
+    members = (await client.get("/api/jobs?type=member", headers=admin)).json()["items"]
+    assert (len(runs), len(operations), len(members), states) == (2, 2, 2, ["ready", "ready"])
+
+
 async def test_account_that_redis_lost_keeps_its_jobs(client, store, redis_client):
     job_id = await run_job(client, store, await add_ada(client, store, Role.PRODUCER))
     redis_client.delete(keys.account("ada"))

@@ -21,8 +21,11 @@ local function api_token_revoke(K, A)
     if not other then
       redis.call('HDEL', K.services, token[3])
       store_service_end(K.service_ends, token[3], A[1], token[1], NOW)
-    elseif redis.call('HGET', K.services, token[3]) == A[1] then
-      redis.call('HSET', K.services, token[3], other)
+    else
+      if redis.call('HGET', K.services, token[3]) == A[1] then
+        redis.call('HSET', K.services, token[3], other)
+      end
+      store_last_service_end(K.service_ends, K.tokens, token[3])
     end
   end
   return 'ok'

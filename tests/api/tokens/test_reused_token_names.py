@@ -17,7 +17,8 @@ async def end_token(client, admin, redis_client, token, end, ms_ago):
         redis_client.delete(keys.api_token(token["id"]))
     token_id, owner, ends_at = redis_client.hget(keys.SERVICE_ENDS, "shop").decode().split()
     lifetime_ms = 0 if end == "revoked" else 90 * DAY_MS
-    redis_client.hset(keys.SERVICE_ENDS, "shop", f"{token_id} {owner} {int(ends_at) - lifetime_ms - ms_ago}")
+    if ends_at != "0":
+        redis_client.hset(keys.SERVICE_ENDS, "shop", f"{token_id} {owner} {int(ends_at) - lifetime_ms - ms_ago}")
 
 
 @pytest.mark.parametrize("end", ["revoked", "expired"])
@@ -40,6 +41,34 @@ async def test_name_passes_on_in_a_rotation_or_on_request(
         assert f'"replaces": "{old["id"]}"' in answer.json()["detail"]
         answer = await client.post("/api/tokens", json=SHOP | {"replaces": old["id"]}, headers=caller)
     assert (await client.get(f"/api/jobs/{job['id']}", headers=shown(answer.json()))).status_code == 200
+
+
+async def test_id_of_an_earlier_token_is_refused_with_the_right_id(client, admin):
+    first = await make(client, admin, **SHOP)
+    last = await make(client, admin, **SHOP, replaces=first["id"])
+    for token in (first, last):
+        await client.delete(f"/api/tokens/{token['id']}", headers=admin)
+
+    answer = await client.post("/api/tokens", json=SHOP | {"replaces": first["id"]}, headers=admin)
+
+    assert answer.status_code == 409
+    assert f'"replaces": "{last["id"]}"' in answer.json()["detail"]
+
+
+@pytest.mark.parametrize(
+    ("replacement_ttl_s", "is_revoked", "days_ago", "status"), [(60, False, 1, 201), (None, True, 31, 409)]
+)
+async def test_name_ends_with_the_token_that_works_longest(
+    client, admin, redis_client, replacement_ttl_s, is_revoked, days_ago, status
+):
+    old = await make(client, admin, **SHOP)
+    replacement = await make(client, admin, **SHOP, replaces=old["id"], expires_in_seconds=replacement_ttl_s)
+    if is_revoked:
+        await client.delete(f"/api/tokens/{replacement['id']}", headers=admin)
+    redis_client.delete(keys.api_token(replacement["id"]))
+    await end_token(client, admin, redis_client, old, "expired", days_ago * DAY_MS)
+
+    assert (await client.post("/api/tokens", json=SHOP, headers=admin)).status_code == status
 
 
 async def test_token_of_1_6_0_is_rotated_after_its_expiry(client, store, admin, redis_client):

@@ -53,6 +53,22 @@ local function store_service_end(service_ends, name, id, owner, ends_at)
   redis.call('HSET', service_ends, name, id .. ' ' .. owner .. ' ' .. text(ends_at))
 end
 
+-- Remembers the token with this name that works longest. A replacement can expire or be revoked first.
+local function store_last_service_end(service_ends, tokens, name)
+  local latest = 0
+  for _, id in ipairs(redis.call('ZREVRANGE', tokens, 0, -1)) do
+    local token = redis.call('HMGET', string.sub(KEYS[1], 1, -6) .. 'token:' .. id, 'kind', 'name', 'owner', 'expires_at')
+    if token[1] == 'service' and token[2] == name then
+      local expires_at = tonumber(token[4]) or 0
+      local ends_at = expires_at > 0 and expires_at or math.huge
+      if ends_at > latest then
+        latest = ends_at
+        store_service_end(service_ends, name, id, token[3], expires_at)
+      end
+    end
+  end
+end
+
 -- Returns the id of the newest service token with this name. `services` is not enough: a replacement can expire first.
 local function find_service_token(tokens, name)
   for _, id in ipairs(redis.call('ZREVRANGE', tokens, 0, -1)) do

@@ -11,7 +11,7 @@
 -- uses queue
 -- flags allow-oom
 local function update_commits(K, A)
-  local key = PREFIX .. 'idem:commit:entries'
+  local key = PREFIX .. 'idem:commits'
   if A[2] ~= '' then
     redis.call('HDEL', key, A[2])
   end

@@ -99,19 +99,6 @@ async def test_the_journal_keeps_to_the_callers_queues_and_own_jobs(journaled, s
     await check_refusal(store, await journaled.delete(f"/api/jobs/{others_id}", headers=limited), "mail")
 
 
-async def test_new_account_with_a_reused_name_finds_only_its_own_jobs(journaled, store, postgres, redis_client, admin):
-    for _ in range(2):
-        await store.run(delete_account("ada"))
-        ada = await add_ada(journaled, store, Role.PRODUCER)
-        job_id = (await journaled.post("/api/jobs", json=JOB, headers=ada)).json()["id"]
-        await journaled.post(f"/api/jobs/{job_id}/cancel", headers=admin)
-    await forgotten_job(journaled, store, postgres, redis_client, admin)
-
-    for query in ("", "created_by=ada", "created_by=ada%232"):
-        found = (await journaled.get(f"/api/jobs/history?{query}", headers=ada)).json()["items"]
-        assert [job["id"] for job in found] == [job_id]
-
-
 async def test_while_postgres_is_away_only_jobs_that_redis_lacks_fail(
     journaled: Client, postgres: PostgresServer, admin: dict[str, str]
 ) -> None:
@@ -134,6 +121,6 @@ async def test_new_account_does_not_find_the_history_of_a_deleted_one(journaled,
         await journaled.post(f"/api/jobs/{job_id}/cancel", headers=admin)
     await copy_all(store, postgres.dsn(), "mail")
 
-    for query in ("", "from=2020-01-01T00:00:00"):
+    for query in ("", "from=2020-01-01T00:00:00", "created_by=ada", "created_by=ada%232"):
         found = (await journaled.get(f"/api/jobs/history?{query}", headers=ada)).json()
         assert [job["id"] for job in found["items"]] == [job_id]

@@ -194,6 +194,6 @@ def test_version_names_what_a_bug_report_needs() -> None:
     ended = run("version")
 
     assert ended.returncode == 0
-    assert ended.stdout.startswith("leaseforge 1.")
+    assert ended.stdout.startswith(f"leaseforge {version('leaseforge')}\n")
     assert "\npython 3." in ended.stdout
     assert "\nredis " in ended.stdout

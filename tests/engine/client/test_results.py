@@ -121,6 +121,7 @@ def test_pauses_between_reads_double_up_to_a_second(live_queue: LiveQueue) -> No
     assert [step.seconds for step in steps if isinstance(step, Watch)] == [0.05, 0.1, 0.2, 0.4, 0.8, 1, 1]
 
 
+@pytest.mark.one_server
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
 async def test_result_waits_through_an_outage_that_is_longer_than_the_clients_timeout(kind, live_queue):
     job = JobRef(live_queue.add(), live_queue.name, True)

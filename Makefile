@@ -26,6 +26,8 @@ SERVER_SOAK_TESTS := tests/cluster tests/faults/test_filling_redis.py
 PRODUCT := api auth cli console control engine static templates worker
 # They test what programs rely on. The other folders test the repository, deployments, faults and pages in a browser.
 PUBLIC_TESTS := $(addprefix tests/,api auth cli console control engine examples releases security worker)
+# These helpers only wrap internal calls, so the previous release's tests get today's.
+INTERNAL_HELPERS := $(addprefix tests/,support/live_queue.py support/sample_calls.py worker/runner.py)
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 OLDER_REDIS_PY := redis-py5 redis-py6 redis-py7 redis-py8.1
@@ -166,6 +168,7 @@ test-previous: browser programs ## run the tests of the previous release against
 	rm -rf build/previous && mkdir -p build/previous
 	git archive $(RELEASE) -- . $(addprefix :!,$(PRODUCT)) | tar -x -C build/previous
 	ln -s $(addprefix ../../,$(PRODUCT)) build/previous
+	tar -c $(INTERNAL_HELPERS) | tar -x -C build/previous
 	$(BIN)/python -m tests.releases.imports build/previous
 	cd build/previous && ../../$(BIN)/pytest -m "not soak" --continue-on-collection-errors $(call parallel,$(PROCESSES)) $(PUBLIC_TESTS)
 

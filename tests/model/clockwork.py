@@ -26,6 +26,7 @@ _SCRIPT = """#!lua flags=allow-oom
 local grid, shift, margin = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
 local now = tonumber(redis.call('TIME')[1]) * 1000
 local step = math.floor(now / grid) * grid
+local lowest_unit = 0.5 -- the tokens of one step at the lowest rate of the actions
 
 local function text(n)
   return string.format('%.0f', n)
@@ -69,10 +70,12 @@ end
 
 -- What a rate has saved up is moved down together with the time it was counted at.
 local function move_meta(key)
-  local tokens, rate = unpack(redis.call('HMGET', key, 'tokens', 'rate'))
+  local tokens, rate, at = unpack(redis.call('HMGET', key, 'tokens', 'rate', 'tokens_at'))
   if tokens then
     local unit = tonumber(rate) * grid / 1000
-    redis.call('HSET', key, 'tokens', string.format('%.6f', math.floor(tonumber(tokens) / unit + 0.000001) * unit))
+    -- A new rate keeps `tokens_at`. A higher one has then subtracted the step's extra tokens, too.
+    local raised = tonumber(at) % grid == 0 and unit - lowest_unit or 0
+    redis.call('HSET', key, 'tokens', string.format('%.6f', math.floor((tokens + raised) / unit + 0.000001) * unit))
   end
   move_fields(key, { 'swept_at', 'full_sweep_at', 'new_sweep_at', 'recover_from', 'tokens_at', 'rate_timer_at' })
   if shift ~= 0 and redis.call('HEXISTS', key, 'rolled') == 1 then
@@ -99,8 +102,15 @@ local function move_end(key)
   return true
 end
 
+-- For keys with a time in their name. The new name may still belong to a key that has not moved yet.
+local renamed = {}
+local function rename_later(key, new_key)
+  redis.call('RENAME', key, 'moving:' .. new_key)
+  renamed[#renamed + 1] = new_key
+end
+
 local TIMED = { running = 1, scheduled = 1, retrying = 1, completed = 1, cancelled = 1, dead = 1, deleted = 1 }
-local buckets, entries = {}, {}
+local entries = {}
 for _, key in ipairs(redis.call('KEYS', 'lf:{*}:*')) do
   local queue, name = string.match(key, '^lf:{(.-)}:(.*)$')
   -- Coarse statistics stay where they are: a shift is no whole number of their buckets.
@@ -124,12 +134,12 @@ for _, key in ipairs(redis.call('KEYS', 'lf:{*}:*')) do
     elseif name == 'types' then
       move_fields(key, redis.call('HKEYS', key))
     elseif shift ~= 0 and string.find(name, '^stats:10:') then
-      local moved_key = 'lf:{' .. queue .. '}:stats:10:' .. text(tonumber(string.sub(name, 10)) + shift / grid)
-      redis.call('RENAME', key, 'moving:' .. moved_key)
-      buckets[#buckets + 1] = moved_key
-      key = nil
+      rename_later(key, 'lf:{' .. queue .. '}:stats:10:' .. text(tonumber(string.sub(name, 10)) + shift / grid))
+    elseif shift ~= 0 and string.find(name, '^idem:purge:') then
+      local start, as_of, sequence = string.match(key, '^(.*:)(%d+)(%-%d+)$')
+      rename_later(key, start .. text(tonumber(as_of) + shift) .. sequence)
     end
-    if key and shift == 0 then
+    if shift == 0 then
       local value
       if kind == 'hash' then
         value = redis.call('HGETALL', key)
@@ -145,7 +155,7 @@ for _, key in ipairs(redis.call('KEYS', 'lf:{*}:*')) do
     end
   end
 end
-for _, key in ipairs(buckets) do
+for _, key in ipairs(renamed) do
   redis.call('RENAME', 'moving:' .. key, key)
 end
 return entries

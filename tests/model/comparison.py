@@ -213,6 +213,8 @@ class Comparison(WorkerComparison):
     def _switch(self, action: actions.Switch) -> None:
         queue, model = action.queue, self._models[action.queue]
         changes = dict(action.changes)
+        if model.has_half_token() and changes.get("rate") == 0.1:
+            del changes["rate"]  # the token would fill up in the middle of a step, where the real time decides
         both: Mapping[str, tuple[Callable[[], Any], Callable[[], str]]] = {
             "pause": (lambda: pause_queue(queue), model.pause),
             "resume": (lambda: resume_queue(queue), model.resume),

@@ -211,6 +211,9 @@ class QueueState:
         passed = self.now - self.tokens_at
         return min(burst, self.tokens + passed * rate / 1000)
 
+    def has_half_token(self) -> bool:
+        return (self._saved_up() or 0) % 1 != 0
+
     def _allowance(self) -> int:
         if self.paused:
             return 0

@@ -20,7 +20,7 @@ from leaseforge.model import limits
 from leaseforge.store import call
 from leaseforge.store.scripts import SCRIPTS, Script
 from leaseforge.store.sync_store import connect_sync
-from tests.model.actions import ACTIONS, FIRST, Action, Ending, Enqueue, Exchange, Order, PassTime, Sweep, Switch
+from tests.model.actions import ACTIONS, FIRST, Action, Ending, Enqueue, Exchange, Order, PassTime, Purge, Sweep, Switch
 from tests.model.clockwork import GRID_MS
 from tests.model.comparison import Comparison
 from tests.support.raw_client import raw_client
@@ -129,6 +129,40 @@ def test_the_first_sweep_after_the_clock_was_set_back_keeps_its_own_counts(machi
 
     comparison.end()
     assert comparison.totals["trimmed"] == 1 or comparison.lost
+
+
+@pytest.mark.one_server
+def test_a_purge_that_is_repeated_later_reports_its_first_jobs(machine: type[EngineMachine]) -> None:
+    comparison = machine.comparison
+    comparison.begin()
+    comparison.act(Enqueue("line", (Order(),), times=1))
+    comparison.act(Purge("line", pick=0, times=1))
+    comparison.act(PassTime(steps=2, swept=False, lost_claims=False))
+
+    comparison.act(Purge("line", pick=0, times=1))
+
+    comparison.end()
+    assert comparison.totals["purged"] == 1 or comparison.lost
+
+
+@pytest.mark.one_server
+@pytest.mark.parametrize("steps", [1, 2])
+@pytest.mark.parametrize(("first", "second"), [(0.05, 0.1), (0.1, 0.05)])
+def test_a_new_rate_keeps_the_tokens_of_the_old_one(machine: type[EngineMachine], first, second, steps) -> None:
+    claim = Exchange("line", "w1", woken=False, want=2, lease_ms=120_000, endings=(), times=1)
+    comparison = machine.comparison
+    comparison.begin()
+    comparison.act(Enqueue("line", (Order(),) * 4, times=1))
+    comparison.act(Switch("configure", "line", changes=(("burst", 2), ("rate", first)), times=1))
+    comparison.act(claim)
+    comparison.act(PassTime(steps=steps, swept=False, lost_claims=False))
+
+    comparison.act(Switch("configure", "line", changes=(("rate", second),), times=1))
+
+    comparison.act(PassTime(steps=4, swept=False, lost_claims=False))
+    comparison.act(claim)
+    comparison.end()
+    assert comparison.totals["claimed"] == 4 or comparison.lost
 
 
 @pytest.mark.timeout(600)

@@ -11,7 +11,7 @@ import requests
 
 from e2e.bad_day.ledger import JobName, write_note
 from leaseforge import Schedule, Steps, current_context, task
-from tests.support.loopback_only import refuse_other_hosts
+from tests.loopback_only import refuse_other_hosts
 
 QUEUES = ("urgent", "billing", "reports")
 KEY_LIMIT = 2

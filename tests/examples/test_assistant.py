@@ -12,7 +12,8 @@ import httpx
 import pytest
 
 from leaseforge import Client, named_job
-from tests.support import eventually_sync, free_port, loopback_only
+from tests import loopback_only
+from tests.support import eventually_sync, free_port
 from tests.support.docs import ROOT, sources
 from tests.support.processes import ProcessGroup
 from tests.support.secure_redis import secure_url

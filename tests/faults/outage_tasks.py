@@ -6,7 +6,7 @@ import uuid
 import requests
 
 from leaseforge import Context, task
-from tests.support.loopback_only import refuse_other_hosts
+from tests.loopback_only import refuse_other_hosts
 
 sys.addaudithook(refuse_other_hosts)
 session = requests.Session()

@@ -1,5 +1,7 @@
 """A server and a worker of the latest release work beside today's, and take over again after a rollback."""
 
+import subprocess
+import sys
 from dataclasses import dataclass
 
 import httpx
@@ -134,3 +136,13 @@ def test_other_release_continues_workflows_pages_and_a_bulk_operation(deploy, re
         assert client.result(trip, timeout=60) == [first, "now", second]
         assert client.result(crawl, timeout=60) == [first, second, second]
         eventually_sync(lambda: after.http.get(operation).json()["counts"]["done"] == 1, within_s=60)
+
+
+def test_latest_release_can_import_the_programs_of_the_long_trials():
+    """Those trials run only before a release."""
+    program = "import e2e.bad_day.producer, tests.api.bulk.working_tasks, tests.faults.tasks"
+
+    with checkout(LATEST.commit) as (_, env):
+        done = subprocess.run([sys.executable, "-c", program], cwd=ROOT, env=env, capture_output=True, check=False)
+
+    assert done.returncode == 0, done.stderr.decode()

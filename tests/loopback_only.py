@@ -1,4 +1,7 @@
-"""`python -m loopback_only MODULE ...` runs a module that can neither resolve a name nor connect to another host."""
+"""`python -m loopback_only MODULE ...` runs a module that can neither resolve a name nor connect to another host.
+
+It is outside `tests.support`, which the previous release cannot import.
+"""
 
 import runpy
 import sys

@@ -171,6 +171,7 @@ def measure_journal(run: Run) -> Rows:
             return sum(bool(queue.copied) and not queue.waiting for queue in client.run(journal_state()).queues)
 
         wait_until(count_copied, queues, description="queues are copied", check=writer.check_running)
+        time.sleep(run.scaled(15))  # the writer next compares the dead jobs of each new queue, once
         meter = Meter(run.bench)
         time.sleep(max(run.scaled(21), 5))
         used = meter.stop(1)

@@ -37,17 +37,15 @@ class ParallelSteps:
         """Notes that a step of this branch has failed for good."""
         self._failed_branches.add(_current_branch())
 
-    @contextmanager
-    def count_as_running(self) -> Generator[None]:
-        """Counts a step until its result is stored, or its function has raised."""
+    def __enter__(self) -> None:
+        """Counts a step as running, until its result is stored or its function has raised."""
         self.running += 1
-        try:
-            yield
-        finally:
-            self.running -= 1
-            if not self.running and self._idle is not None:
-                self._idle.set()
-                self._idle = None
+
+    def __exit__(self, *_: object) -> None:
+        self.running -= 1
+        if not self.running and self._idle is not None:
+            self._idle.set()
+            self._idle = None
 
     def wait_until_idle(self) -> Generator[asyncio.Event]:
         """Waits until no step runs."""

@@ -8,7 +8,7 @@ from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from functools import partial
-from hashlib import blake2b
+from hashlib import sha256
 from itertools import islice
 from pathlib import PurePath
 from types import FunctionType, MethodType, NoneType
@@ -81,13 +81,13 @@ def digest_call(job_id: str, call: partial[Any]) -> str:
                 values += islice(members, _MAX_MEMBERS)
     except Exception:  # a variable of a closure has no value yet, or a class overrides something
         return ""
-    return blake2b("\0".join(labels).encode(errors="replace"), digest_size=8).hexdigest()
+    return sha256("\0".join(labels).encode(errors="replace")).hexdigest()[:16]
 
 
 def _describe(value: Any) -> tuple[str, Iterable[object]]:
     """Returns a label and the members of a value. Other objects than data, such as a session, give only their class."""
     kind = type(value)  # `isinstance` would evaluate Django's lazy objects
-    if issubclass(kind, (str, bytes)):
+    if issubclass(kind, str | bytes):
         return f"{len(value)} {value[:_MAX_TEXT]}", ()
     if issubclass(kind, _SCALARS):
         return str(value), ()

@@ -33,15 +33,15 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 OLDER_REDIS_PY := redis-py5 redis-py6 redis-py7 redis-py8.1
 # What the tests with the mark `system` need, by the names in .ci/ensure.
 PROGRAMS := compose control-plane crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis sentry2 shell-tools traefik
-PROGRAMS += $(OLDER_REDIS_PY) django-celery-beat2.3
+PROGRAMS += $(OLDER_REDIS_PY) django-celery-beat
 PROGRAMS += firefox geckodriver webkit
 export UV_NO_PROGRESS := 1
 # Modules are compiled at their first import. If Python may not keep them, each start takes three times as long.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help run test test-slow test-system test-long test-all test-pythons test-kubernetes test-newest test-oldest check
+.PHONY: help run test test-slow test-system test-long test-all test-kubernetes test-newest test-oldest check
 .PHONY: e2e docs test-pods test-previous screenshots bench bench-peers proto lock build images clean browser programs
-.PHONY: matrix matrix-redis matrix-redis-py matrix-secure matrix-cluster matrix-soak matrix-images
+.PHONY: matrix matrix-redis matrix-redis-py matrix-django matrix-secure matrix-cluster matrix-soak matrix-images
 # The groups of tests would take the cores from each other.
 .NOTPARALLEL:
 
@@ -70,16 +70,6 @@ test-long: browser programs ## run the tests of test-slow and test-system togeth
 	$(call pytest,$(BROWSERS),(slow or system),e2e)
 
 test-all: test test-long ## run all three groups
-
-test-pythons: $(addprefix test-python,3.12 3.13 3.14) ## run the tests of the worker on newer Pythons (installs them)
-
-# Stopping a task and finding a swallowed Retry depend on the bytecode of each Python.
-PYTHON_TESTS := tests/worker/running tests/worker/test_unruly_tasks.py tests/worker/test_swallowed_retry.py
-test-python3.14: PYTHON_TESTS := tests/worker tests/engine/tasks
-test-python%: BIN = .venv/python$*/bin
-test-python%: .venv/python%/.installed
-	$(call pytest,$(PROCESSES),not system,$(PYTHON_TESTS))
-	$(BIN)/pytest -m soak tests/worker/running
 
 test-kubernetes: .venv/.installed-dev ## of test-system, only Kubernetes: apply all manifests to a real kube-apiserver
 	@.ci/ensure control-plane crd-models kubectl prometheus traefik
@@ -114,7 +104,7 @@ bench: .venv/.installed-dev ## measure this machine; results land in bench/resul
 bench-peers: .venv/.installed-dev .venv/peers/.installed ## compare with BullMQ, Celery, DBOS and eight other queues (needs Node.js and Postgres; ARGS=--help)
 	$(BIN)/python -m bench.peers $(ARGS)
 
-matrix: test-pythons test-oldest matrix-redis matrix-redis-py matrix-secure matrix-cluster matrix-soak matrix-images ## the long run before a release: test-pythons, test-oldest and the parts below
+matrix: test-oldest matrix-redis matrix-redis-py matrix-django matrix-secure matrix-cluster matrix-soak matrix-images ## the long run before a release: test-oldest and the parts below
 
 # matrix-secure and matrix-cluster run the other functional tests on Debian's server.
 matrix-redis: export LEASEFORGE_TEST_SERVER = redis
@@ -125,6 +115,10 @@ matrix-redis: programs ## on Debian's redis-server: the tests of scripts, stored
 matrix-redis-py: programs ## failovers, renewed certificates and error texts with each major version of redis-py, and 8.1
 	$(BIN)/pytest -s tests/cluster/redis_py
 	for name in $(OLDER_REDIS_PY); do PYTHONPATH="$(CURDIR)/.venv/$$name" $(BIN)/pytest -s tests/cluster/redis_py || exit; done
+
+matrix-django: programs ## the tests that use Django, with Django 5.2 and the package django-tasks
+	@.ci/ensure django5
+	PYTHONPATH="$(CURDIR)/.venv/django5" $(BIN)/pytest -m "not soak" -k django $(call parallel,$(PROCESSES))
 
 matrix-secure: export LEASEFORGE_TEST_SERVER = secure
 matrix-secure: browser programs ## the functional tests with TLS and the shipped Redis users
@@ -201,12 +195,6 @@ browser: .venv/.installed-test
 .venv/uv/.installed: deploy/locks/installer.lock
 	$${PYTHON:-python3} -m venv $(@D)
 	$(@D)/bin/pip install --quiet --require-hashes --requirement $<
-	@touch $@
-
-.PRECIOUS: .venv/python%/.installed
-.venv/python%/.installed: deploy/locks/pythons.lock pyproject.toml
-	@.ci/ensure python$*
-	@PATH="$${XDG_CACHE_HOME:-$$HOME/.cache}/leaseforge/programs/python$*/bin:$$PATH" PYTHON=python$* .ci/install $< $(@D)
 	@touch $@
 
 .venv/docs/.installed: deploy/locks/docs.lock

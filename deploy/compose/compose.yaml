@@ -117,7 +117,7 @@ services:
       dockerfile: deploy/docker/Dockerfile
       target: server
       args:
-        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.13-slim-bookworm}
+        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.15-slim-trixie}
     scale: 0
     mem_limit: 64m
     network_mode: none

@@ -48,7 +48,6 @@ def test_the_base_install_has_at_most_nine_packages() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
 
     packages = {"leaseforge", *packages_for(project["dependencies"])}
-    packages.discard("async-timeout")  # redis-py needs it only before Python 3.11.3
 
     assert {"hiredis", "tzdata"} <= packages
     assert len(packages) <= 9, packages

@@ -46,7 +46,7 @@ def test_the_hosted_workflow_has_a_job_for_each_group_of_ci_and_each_part_of_the
     [parts] = re.findall(r"^matrix: (.*?) ##", (ROOT / "Makefile").read_text().replace("\\\n", ""), re.MULTILINE)
     lists = re.findall(r"\btarget: \[?([\w, -]+)", (ROOT / ".github/workflows/ci.yml").read_text())
 
-    assert {"test-pythons", "test-oldest"} <= set(parts.split()) - set(groups)
+    assert "test-oldest" in set(parts.split()) - set(groups)
     assert {*groups, *parts.split()} <= set(", ".join(lists).split(", "))
 
 

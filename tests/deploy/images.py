@@ -11,10 +11,11 @@ from typing import Any
 
 from tests.deploy.builder import Builder
 from tests.deploy.dockerfile import LOCKS, ROOT
+from tests.support.programs import CONDA_FOLDER
 
 BASE = "localhost/python:debian"
 # The official Python image has no compiled standard library.
-_WITHOUT_BYTECODE = """--customize-hook=find "$1/usr/lib" -name '*.pyc' -delete"""
+_WITHOUT_BYTECODE = """--customize-hook=find "$1/usr/local" -name '*.pyc' -delete"""
 # $1: the image's tree; the pairs of folders behind `--` in front of the command are mounted. Only /tmp can be written.
 _ENTER = r"""
 set -e
@@ -55,7 +56,22 @@ class Images:
 
     def prepare(self) -> None:
         """Makes the base, and a copy of the sources with every wheel in it."""
-        self.make_base(BASE, "--include=python3,python3-venv,ca-certificates", _WITHOUT_BYTECODE)
+        python = self._folder / "python.tar"  # Debian's own is too old
+        _run(
+            "tar",
+            "--create",
+            "--owner=0",
+            "--group=0",
+            "--file",
+            python,
+            "-C",
+            CONDA_FOLDER / "image-python",
+            "bin",
+            "lib",
+        )
+        python.chmod(0o644)
+        unpack = f"--customize-hook=tar-in {python} /usr/local"
+        self.make_base(BASE, "--include=ca-certificates", unpack, _WITHOUT_BYTECODE)
         ignored = shutil.ignore_patterns(".*", "__pycache__", "*.whl", "screenshots", "results")
         for name in ("engine", "auth", "control", "api", "console", "worker", "cli", "templates", "static", "deploy"):
             shutil.copytree(ROOT / name, self.context / name, ignore=ignored)
@@ -70,7 +86,7 @@ class Images:
         mode = "unshare" if self.builder.is_rootless else "root"
         # The nodes of /dev are for root alone to make; a container gets its own.
         own = ["mmdebstrap", f"--mode={mode}", "--variant=minbase", *options, "--skip=output/dev"]
-        _run(*self.builder.command(*own, "--quiet", "bookworm", base, home=self.home))
+        _run(*self.builder.command(*own, "--quiet", "trixie", base, home=self.home))
         container = self._call("from", "scratch")
         self._call("add", "--quiet", container, str(base), "/")
         self._call("config", "--env", "PATH=/usr/local/bin:/usr/bin:/bin", container)
@@ -92,21 +108,11 @@ class Images:
         return made
 
     def _fetch_wheels(self) -> None:
-        """Downloads what the locks name for the base's Python, which is not the one that runs the tests."""
-        container = self._call("from", "--pull-never", BASE)
-        found = self._call("run", "--isolation=chroot", container, "python3", "--version")
-        self._call("rm", container)
-        major, minor, patch = found.removeprefix("Python ").split(".")
+        """Downloads what the locks name."""
         locks = [part for name in ("build", "server", "worker") for part in ("-r", str(LOCKS / f"{name}.lock"))]
         pip = [sys.executable, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--no-deps"]
         pip += ["--only-binary", ":all:", "--dest", str(self.context / "deploy/docker/wheelhouse")]
         _run(*pip, "--require-hashes", *locks)
-        assert (int(major), int(minor)) == sys.version_info[:2], "run this with the Python of Debian's release"
-        if (int(major), int(minor), int(patch)) < (3, 11, 3):
-            # redis-py asks for it there, and pip judges conditions by the Python it runs on.
-            text = (LOCKS / "worker.lock").read_text("utf-8")
-            [version] = [line.split()[0] for line in text.splitlines() if line.startswith("async-timeout==")]
-            _run(*pip, version)
 
     def build(self, target: str, *, context: Path | None = None, file: Path | None = None, **arguments: str) -> str:
         """Builds one target; the image's name."""

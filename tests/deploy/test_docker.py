@@ -60,7 +60,7 @@ def test_the_images_keep_the_rules() -> None:
     ("old", "new", "found"),
     [
         ("FROM scratch", "FROM alpine:3.20", "no argument can replace"),
-        ("python:3.13-slim-bookworm", "python:latest", "not pinned"),
+        ("python:3.15-slim-trixie", "python:latest", "not pinned"),
         ("USER 10001:10001", "USER leaseforge", "not as a number"),
         ("USER 10001:10001", "USER 0:0", "not as a number"),
         ("WORKDIR /tasks", "RUN mkdir /tasks", "needs a shell"),

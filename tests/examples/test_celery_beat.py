@@ -16,7 +16,7 @@ from tests.support.programs import require_system_mark
 
 GUIDE = (Path(__file__).parents[2] / "docs/guides/migrating.md").read_text("utf-8")
 [COMMAND] = re.findall(r"(?m)^celery -A beat .*", GUIDE)
-[(OLDEST, NEWEST)] = re.findall(r"django-celery-beat (\d+\.\d+) to (\d+\.\d+)", GUIDE)
+[RELEASE] = re.findall(r"can run django-celery-beat (\d+\.\d+)", GUIDE)
 SETTINGS = """
 USE_TZ, TIME_ZONE, CELERY_TIMEZONE = True, "UTC", "Europe/Berlin"
 INSTALLED_APPS = ["django_celery_beat"]
@@ -88,9 +88,9 @@ def wait_for_calls(redis_url, addresses):
         return read()
 
 
-def use_oldest(project):
-    """Makes the programs in this folder import the oldest django-celery-beat, and the Django that it requires."""
-    name = f"django-celery-beat{OLDEST}"
+def use_django_celery_beat(project):
+    """Makes the programs in this folder import django-celery-beat, and the Django that it requires."""
+    name = "django-celery-beat"
     require_system_mark(name)
     if not (folder := Path(sys.prefix) / name).exists():
         unavailable(f"{name} is not installed: `.ci/ensure {name}`")
@@ -98,16 +98,14 @@ def use_oldest(project):
         (project / package.name).symlink_to(package)
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="django-celery-beat does not support Django 6.1")
-@pytest.mark.parametrize("release", [pytest.param(OLDEST, marks=pytest.mark.system), NEWEST])
-def test_rows_of_django_celery_beat_run_on_a_worker_in_their_time_zone(start, redis_url, tmp_path, release):
+@pytest.mark.system
+def test_rows_of_django_celery_beat_run_on_a_worker_in_their_time_zone(start, redis_url, tmp_path):
     (tmp_path / "site_settings.py").write_text(SETTINGS)
-    if release == OLDEST:
-        use_oldest(tmp_path)
+    use_django_celery_beat(tmp_path)
     env = {"DJANGO_SETTINGS_MODULE": "site_settings"}
     setup = start("django", "shell", "-c", CREATE_ROWS, **env)
     assert setup.wait(within_s=90) == 0, setup.output()
-    assert f"Europe/Berlin on {release}." in setup.output()
+    assert f"Europe/Berlin on {RELEASE}." in setup.output()
 
     start("leaseforge_cli", "worker", "mailer", **env)
     start(*COMMAND.split(), **env)

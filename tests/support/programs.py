@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.components import unavailable
 
-_CONDA_FOLDER = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "leaseforge" / "programs"
+CONDA_FOLDER = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "leaseforge" / "programs"
 RUNNING_TEST: list[pytest.Item] = []
 """The test that pytest is running, if there is one."""
 
@@ -24,7 +24,7 @@ def find_program(name: str) -> str:
     """Returns the path of a program. Without it the test is skipped, or fails in CI."""
     require_system_mark(name)
     folders = [
-        *_CONDA_FOLDER.glob("*/bin"),
+        *CONDA_FOLDER.glob("*/bin"),
         *os.get_exec_path(),
         "/usr/sbin",
         *sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True),

@@ -5,7 +5,7 @@ import warnings
 
 from leaseforge_api.grpc import queue_pb2 as leaseforge__api_dot_grpc_dot_queue__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -191,7 +191,7 @@ def prometheus(installation: Installation, tmp_path_factory: pytest.TempPathFact
             try:
                 # Rates need a few samples of everything.
                 return (running.number("count(count_over_time(up[1m]) >= 3)") or 0) == len(installation.pages())
-            except (httpx.HTTPError, json.JSONDecodeError):  # it is starting
+            except httpx.HTTPError, json.JSONDecodeError:  # it is starting
                 return False
 
         eventually_sync(is_scraping, within_s=60)

@@ -38,7 +38,7 @@ def signed(epoch: int, *, typ: str = TOKEN_TYPE, **changed: Any) -> str:
         "epoch": epoch,
         "auth_time": now,
     }
-    return jwt.encode(claims | changed, KEY, algorithm="HS256", headers={"kid": key_id(KEY), "typ": typ})
+    return jwt.encode(claims | changed, jwt.Key.from_secret(KEY), headers={"kid": key_id(KEY), "typ": typ})
 
 
 FORGED: dict[str, Callable[[int], str]] = {

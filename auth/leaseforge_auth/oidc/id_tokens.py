@@ -20,8 +20,6 @@ MAX_KEYS = 100
 _MIN_RSA_BITS = 2048
 _PARTS = {"RSA": ("n", "e"), "EC": ("crv", "x", "y"), "OKP": ("crv", "x")}
 
-PublicKey = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
-
 
 @dataclass(frozen=True, slots=True)
 class VerifyingKey:
@@ -29,7 +27,7 @@ class VerifyingKey:
 
     id: str
     algorithm: str
-    key: PublicKey
+    key: jwt.PyJWK
 
 
 def read_keys(document: Mapping[str, Any]) -> tuple[VerifyingKey, ...]:
@@ -58,10 +56,12 @@ def _read_key(entry: Mapping[str, Any]) -> VerifyingKey | None:
     public = {"kty": kty} | {name: entry.get(name) for name in _PARTS[kty]}
     algorithm = {"RSA": "RS256", "EC": "ES256", "OKP": "EdDSA"}[kty]
     try:
-        key = jwt.PyJWK(public, algorithm).key
-    except (jwt.PyJWTError, ValueError, TypeError, KeyError):
+        key = jwt.PyJWK(public, algorithm)
+    except jwt.PyJWTError, ValueError, TypeError, KeyError:
         return None
-    if entry.get("alg", algorithm) not in (algorithm, "Ed25519" if kty == "OKP" else algorithm) or not _is_strong(key):
+    if entry.get("alg", algorithm) not in (algorithm, "Ed25519" if kty == "OKP" else algorithm) or not _is_strong(
+        key.key
+    ):
         return None
     return VerifyingKey(kid, algorithm, key)
 
@@ -106,9 +106,7 @@ async def read_id_token(
     return claims
 
 
-async def verify_signature(
-    token: str, algorithms: tuple[str, ...], *, find_key: FindKey
-) -> tuple[Mapping[str, Any], str]:
+async def verify_signature(token: str, algorithms: tuple[str, ...], *, find_key: FindKey) -> tuple[dict[str, Any], str]:
     """Returns the unchecked claims and the algorithm of a token with a valid signature. Raises SsoError."""
     if len(token) > MAX_CHARACTERS:
         size = f"{len(token):,} characters, and the limit is {MAX_CHARACTERS:,}"
@@ -144,18 +142,18 @@ def _header(token: str) -> Mapping[str, Any]:
     try:
         raw = base64.b64decode(encoded + "=" * (-len(encoded) % 4), altchars=b"-_", validate=True)
         header = msgspec.json.decode(raw)
-    except (ValueError, msgspec.MsgspecError, RecursionError):
+    except ValueError, msgspec.MsgspecError, RecursionError:
         header = None
     if not isinstance(header, dict):
         raise _refused("form", "the ID token is not a signed JWT")
     return header
 
 
-def _verified(token: str, key: VerifyingKey) -> Mapping[str, Any]:
+def _verified(token: str, key: VerifyingKey) -> dict[str, Any]:
     try:
         signed = jwt.PyJWS().decode_complete(token, key.key, algorithms=[key.algorithm])
         claims = msgspec.json.decode(signed["payload"])
-    except (jwt.PyJWTError, ValueError, TypeError, msgspec.MsgspecError, RecursionError):
+    except jwt.PyJWTError, ValueError, TypeError, msgspec.MsgspecError, RecursionError:
         raise _refused("signature", "the signature of the ID token is invalid") from None
     if not isinstance(claims, dict):
         raise _refused("form", "the ID token has no claims")
@@ -163,7 +161,7 @@ def _verified(token: str, key: VerifyingKey) -> Mapping[str, Any]:
 
 
 def _check_claims(
-    claims: Mapping[str, Any], algorithm: str, expected: Expected, *, access_token: str, now_s: float
+    claims: dict[str, Any], algorithm: str, expected: Expected, *, access_token: str, now_s: float
 ) -> None:
     """Checks the claims with Authlib. The two `validate` functions refuse values that it accepts or fails on."""
     token = CodeIDToken(
@@ -178,7 +176,7 @@ def _check_claims(
         params={"nonce": expected.nonce, "client_id": expected.client_id, "access_token": access_token},
     )
     try:
-        token.validate(now_s, LEEWAY_S)
+        token.validate(int(now_s), LEEWAY_S)
     except ClaimError as error:
         advice = ": check the clocks of this server and the provider" if error.claim in ("exp", "iat", "nbf") else ""
         raise _refused(error.claim, f"the ID token has an invalid {error.claim} claim{advice}") from None

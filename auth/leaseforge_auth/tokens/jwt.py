@@ -64,7 +64,7 @@ class TokenKeys:
             "auth_time": issued_at if logged_in_at is None else logged_in_at,
         }
         headers = {"kid": self._keys.newest_id, "typ": TOKEN_TYPE}
-        return jwt.encode(claims, self._keys.newest, algorithm=ALGORITHM, headers=headers)
+        return jwt.encode(claims, jwt.Key.from_secret(self._keys.newest, ALGORITHM), headers=headers)
 
     def read(self, token: str) -> Claims:
         """Verifies a token and returns its claims. Raises NotAuthenticated.
@@ -91,8 +91,7 @@ class TokenKeys:
                 raise jwt.InvalidTokenError
             claims = jwt.decode(
                 token,
-                key,
-                algorithms=[ALGORITHM],
+                jwt.Key.from_secret(key, ALGORITHM),
                 audience=AUDIENCE,
                 issuer=ISSUER,
                 leeway=LEEWAY_S,

@@ -182,7 +182,7 @@ async def test_an_answer_that_drips_ends_the_request_as_well() -> None:
                 writer.write(b" ")
                 await writer.drain()
                 await asyncio.sleep(0.02)
-        except (ConnectionError, asyncio.IncompleteReadError):
+        except ConnectionError, asyncio.IncompleteReadError:
             pass
         finally:
             writer.close()
@@ -212,7 +212,7 @@ async def test_a_private_authority_is_named_as_the_cause_and_works_once_it_is_tr
         await writer.wait_closed()
 
     def strict_context(create=ssl.create_default_context) -> ssl.SSLContext:
-        """The default of Python 3.13."""
+        """Python's default."""
         context = create()
         context.verify_flags |= ssl.VERIFY_X509_STRICT
         return context

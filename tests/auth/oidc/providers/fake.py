@@ -105,7 +105,8 @@ class FakeProvider:
     ) -> str:
         """A token."""
         headers = ({} if kid is None else {"kid": kid}) | header
-        return jwt.PyJWS().encode(json.dumps(claims).encode(), key, algorithm=alg, headers=headers)
+        load = jwt.Key.from_secret if alg.startswith("HS") else jwt.Key.load
+        return jwt.PyJWS().encode(json.dumps(claims).encode(), key and load(key, alg), algorithm=alg, headers=headers)
 
     def answer_with(self, id_token: Any, **more: Any) -> None:
         """The token call's next answers."""
@@ -144,7 +145,7 @@ class FakeProvider:
                 + payload
             )
             await writer.drain()
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             pass
         finally:
             writer.close()

@@ -8,6 +8,7 @@ position, if these are not the required ones. `_META_TYPES` lists the other fiel
 
 import inspect
 import math
+from annotationlib import Format
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -170,7 +171,7 @@ class Parameters:
     """
 
     def __init__(self, run: Callable[..., Any], *, is_checked: bool) -> None:
-        parameters = inspect.signature(run).parameters.values()
+        parameters = inspect.signature(run, annotation_format=Format.STRING).parameters.values()
         self._positional = [p for p in parameters if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
         self._names = [p.name for p in self._positional]
         self.required = sum(p.default is p.empty for p in self._positional)

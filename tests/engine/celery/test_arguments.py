@@ -17,6 +17,13 @@ def test_idempotent_calls_and_children_store_the_same_payload_in_every_release(a
     assert client.job(result.id).payload == ship.s(order=7).job().payload == payload
 
 
+def test_annotations_may_name_types_that_only_type_checkers_import(app, client):
+    @app.task(name="ship")
+    def ship(order: Order) -> Parcel: ...  # noqa: F821
+
+    assert client.job(ship.delay(7).id).payload == b'{"order":7}'
+
+
 def test_beat_entry_keeps_its_keywords(app, invoice):
     app.add_periodic_task(60, invoice.s(order=7), name="nightly")
 

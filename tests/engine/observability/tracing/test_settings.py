@@ -50,7 +50,7 @@ def test_the_endpoints_form_decides_the_protocol(given: dict[str, str], uses_grp
 
 
 def test_an_invalid_variable_of_opentelemetry_does_not_stop_the_process(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "soon")
+    monkeypatch.setenv("OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT", "many")
     settings = read_settings(TracingSettings, ON | {BASE: "127.0.0.1:1"})
 
     with structlog.testing.capture_logs() as logs:

@@ -262,7 +262,7 @@ def deaf(ctx: Context, payload: str) -> None:
 def misses_a_signal(ctx: Context, payload: str) -> None:
     """Sleeps as if the worker's signal had come just before the system call: no bytecode runs between the two."""
     _note(payload, str(os.getpid()))
-    list(map(operator.call, [signal.sigwaitinfo, time.sleep], [{signal.SIGURG}, 600]))
+    list(map(operator.call, [signal.sigwaitinfo, time.sleep], [{signal.SIGURG}, 600], strict=True))
 
 
 @task(isolate=True)

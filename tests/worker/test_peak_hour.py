@@ -159,7 +159,7 @@ async def test_few_jobs_of_a_backlog_overtake_a_job_that_becomes_ready(peak, sub
 
     async with peak.worker(queues):
         await peak.next_starts(10 * SLOTS)
-        found = await asyncio.gather(*map(count, events.values(), OWN_QUEUES), return_exceptions=True)
+        found = await asyncio.gather(*map(count, events.values(), OWN_QUEUES, strict=False), return_exceptions=True)
 
     for name, overtakers in zip(events, found, strict=True):
         with subtests.test(name):

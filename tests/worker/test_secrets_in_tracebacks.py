@@ -20,7 +20,7 @@ import leaseforge
 from leaseforge import task
 
 def fail():
-    # From Python 3.14 on, Sentry reads a Context of the worker in this way by itself.
+    # Sentry reads a Context of the worker in this way by itself.
     variables = dict(contextvars.copy_context())
     callers = [repr(frame.f_locals) for frame, _ in traceback.walk_stack(sys._getframe())]
     raise LookupError(callers)

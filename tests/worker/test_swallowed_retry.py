@@ -97,7 +97,7 @@ def passes_retry_on_too_late():
 def guards_only_the_first_call():
     try:
         time.time()
-    except (leaseforge.Retry, leaseforge.PermanentFailure):
+    except leaseforge.Retry, leaseforge.PermanentFailure:
         raise
     except Exception:
         return "no clock"
@@ -209,7 +209,7 @@ def handles_a_helpers_retry():
 def call_or_skip(function, errors):
     try:
         function()
-    except (errors, OSError):
+    except errors, OSError:
         return "skipped"
 
 
@@ -223,7 +223,7 @@ def handles_a_local_import():
     other = OSError
     try:
         waits_briefly()
-    except (other, Retry):
+    except other, Retry:
         return "from the cache"
 
 

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import get_queue
@@ -22,8 +22,6 @@ from tests.support.waiting import eventually
 
 ENDED = (JobState.COMPLETED, JobState.DEAD, JobState.CANCELLED)
 
-T = TypeVar("T")
-
 
 @contextlib.asynccontextmanager
 async def a_worker(url: str, *tasks: AnyTask, queues: str = "default", **settings: Any) -> AsyncIterator[BaseWorker]:
@@ -40,7 +38,7 @@ async def a_worker(url: str, *tasks: AnyTask, queues: str = "default", **setting
         await asyncio.wait_for(running, 20)
 
 
-async def until(look: Callable[[], Awaitable[T]], *, within_s: float = 15.0, every_s: float = 0.02) -> T:
+async def until[T](look: Callable[[], Awaitable[T]], *, within_s: float = 15.0, every_s: float = 0.02) -> T:
     """What `look` answers, once that is truthy."""
     found: list[T] = []
 

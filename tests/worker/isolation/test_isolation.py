@@ -59,7 +59,7 @@ def is_alive(pid: int) -> bool:
     """Whether a process runs; one that is dead and not reaped does not."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in ("Z", "X")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
 
 
@@ -528,7 +528,7 @@ async def test_a_worker_that_closes_leaves_no_process(running: Run, tmp_path: Pa
 def _parent(entry: Path) -> int:
     try:
         return int((entry / "stat").read_text().rpartition(")")[2].split()[1])
-    except (FileNotFoundError, NotADirectoryError, ProcessLookupError):
+    except FileNotFoundError, NotADirectoryError, ProcessLookupError:
         return -1
 
 

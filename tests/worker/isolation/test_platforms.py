@@ -20,7 +20,7 @@ LIKE_MACOS = """
 import fcntl, os, resource, select, signal, socket, sys, time
 MISSING = {
     fcntl: "F_SETSIG",
-    os: "waitid pidfd_open pipe2 eventfd memfd_create fdatasync sched_getaffinity getresuid posix_fadvise splice",
+    os: "pidfd_open pipe2 eventfd memfd_create fdatasync sched_getaffinity getresuid posix_fadvise splice",
     resource: "prlimit RUSAGE_THREAD",
     select: "epoll",
     signal: "sigtimedwait sigwaitinfo pidfd_send_signal SIGRTMIN SIGPWR",
@@ -30,8 +30,7 @@ MISSING = {
 for module, names in MISSING.items():
     for name in names.split():
         vars(module).pop(name, None)
-if hasattr(os, "process_cpu_count"):  # on Linux it calls sched_getaffinity
-    os.process_cpu_count = os.cpu_count
+os.process_cpu_count = os.cpu_count  # on Linux it calls sched_getaffinity
 
 def hide_proc(event, arguments):
     if event == "open" and str(arguments[0]).startswith("/proc/"):
@@ -44,9 +43,9 @@ import os, time
 from leaseforge import task
 
 @task(isolate=True, memory_mb=100, cpu_time=10)
-def isolated(): return hasattr(os, "waitid")
+def isolated(): return hasattr(os, "pipe2")
 @task
-def thread(): return hasattr(os, "waitid")
+def thread(): return hasattr(os, "pipe2")
 @task(isolate=True, timeout=0.05, max_attempts=1, interrupt=False)
 def hangs(): time.sleep(600)
 """

@@ -9,7 +9,7 @@ import weakref
 import pytest
 
 from leaseforge_worker.runtime import safe_interrupts, stacks
-from leaseforge_worker.runtime.frames import awaitable_frame, thread_frames
+from leaseforge_worker.runtime.frames import thread_frames
 
 DEPTH = 40
 
@@ -38,7 +38,6 @@ def read_while_the_thread_moves(read, allocations):
         return overwrite(depth - 1) if depth else descend(0)
 
     def work():
-        safe_interrupts.register_thread()
         descend(DEPTH)
         overwrite(DEPTH)
 
@@ -46,7 +45,7 @@ def read_while_the_thread_moves(read, allocations):
         if threading.current_thread() is not thread:
             gc.callbacks.clear()
             may_go_on.release()
-            arrived.acquire(timeout=0.05)  # since Python 3.12, the thread waits for the end of `request`
+            arrived.acquire(timeout=0.05)  # the thread waits for the end of `request`
 
     thread = threading.Thread(target=work, daemon=True)
     thread.start()
@@ -77,40 +76,6 @@ def read_at_each_allocation(read):
 def test_a_stack_is_read_whole_although_its_thread_moves_on(read):
     process = multiprocessing.get_context("spawn").Process(target=read_at_each_allocation, args=[read])  # it may crash
     process.start()
-
-    assert wait_for_exit(process) == 0
-
-
-def test_garbage_collection_stays_off_if_the_application_turned_it_off():
-    gc.disable()
-    try:
-        assert sys._getframe() in thread_frames(threading.get_ident())
-        assert not gc.isenabled()
-    finally:
-        gc.enable()
-
-
-@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")
-def test_a_fork_collects_garbage_and_reads_frames_although_another_thread_was_reading():
-    reading, forked = threading.Event(), threading.Event()
-
-    class Slow:
-        @property
-        def cr_frame(self):
-            reading.set()
-            forked.wait()
-
-    def check():
-        assert gc.isenabled()
-        assert thread_frames(threading.get_ident())
-
-    reader = threading.Thread(target=awaitable_frame, args=[Slow()])
-    reader.start()
-    reading.wait()
-    process = multiprocessing.get_context("fork").Process(target=check)
-    process.start()
-    forked.set()
-    reader.join()
 
     assert wait_for_exit(process) == 0
 

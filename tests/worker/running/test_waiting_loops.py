@@ -77,6 +77,21 @@ async def test_waiting_for_a_program_is_interrupted_and_kills_it(running, progra
     assert "subprocess.py" in settlement.traceback
 
 
+async def test_waiting_is_interrupted_where_python_could_block_until_the_program_ends(running, program, monkeypatch):
+    """Some builds of Python lack `pidfd_open`, so a pipe that stays silent takes its place."""
+    silent, writer = os.pipe()
+    with os.fdopen(silent), os.fdopen(writer):
+        monkeypatch.setattr(os, "pidfd_open", lambda *_: os.dup(silent), raising=False)
+        monkeypatch.setattr(subprocess, "_CAN_USE_PIDFD_OPEN", True)
+        safe_interrupts.find_obstacle.cache_clear()
+        call = partial(subprocess.run, program.command, timeout=600)
+        end = await time_out(running, call, program.has_started, inside="_wait")
+
+        settlement = await end()
+
+    assert (settlement.timed_out, settlement.abandoned, program.is_running()) == (True, False, False)
+
+
 async def test_copying_a_stream_is_interrupted(running):
     chunks, target = queue.SimpleQueue(), io.BytesIO()
 

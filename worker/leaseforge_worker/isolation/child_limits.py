@@ -95,6 +95,6 @@ def rss_bytes() -> int:
     try:
         pages = int(_STATM.read_text("ascii").split()[1])
         return pages * resource.getpagesize()
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         return peak if sys.platform == "darwin" else peak * 1024

@@ -163,12 +163,9 @@ class TaskProcess(asyncio.Protocol):
         self.send(begin)
 
     def _reap(self) -> None:
-        if hasattr(os, "waitid"):
-            # Until the process is reaped, no other process gets its id. So its group can be killed safely.
-            with contextlib.suppress(ChildProcessError):
-                os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
-        else:  # macOS before Python 3.13. The id stays in use while the group has members
-            self._process.wait()
+        # Until the process is reaped, no other process gets its id. So its group can be killed safely.
+        with contextlib.suppress(ChildProcessError):
+            os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
         with self._signals:
             self._kill_group()
             returncode = self._process.wait()

@@ -4,7 +4,6 @@ import contextlib
 import faulthandler
 import os
 import socket
-import sys
 import threading
 from collections.abc import Callable
 
@@ -62,9 +61,8 @@ class ParentChannel:
             self._socket.sendall(f"{drain_s} {redis_url.strip()}\n".encode())
         with self._lock:
             if not self.is_closed and not faulthandler.is_enabled():
-                # The C stack of Python 3.14 would push the Python stack out of the report, which has a size limit.
-                options = {"c_stack": False} if sys.version_info >= (3, 14) else {}
-                faulthandler.enable(self._socket.fileno(), all_threads=False, **options)
+                # The C stack would push the Python stack out of the report, which has a size limit.
+                faulthandler.enable(self._socket.fileno(), all_threads=False, c_stack=False)
                 self._sends_stack = True
         warning_listeners.append(self._send_line)
 

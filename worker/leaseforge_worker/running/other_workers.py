@@ -3,7 +3,6 @@
 import asyncio
 import math
 from collections.abc import Callable, Set
-from typing import Generic, TypeVar
 
 from leaseforge.features.workers.model import WorkerState
 from leaseforge.features.workers.queries import list_all_workers
@@ -12,8 +11,6 @@ from leaseforge.model.errors import StoreError
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Plan
 from leaseforge_worker.monitoring.clock import Clock
-
-T = TypeVar("T")
 
 _CACHE_S = 1.0
 
@@ -45,7 +42,7 @@ class OtherWorkers:
         )
 
 
-class _CachedList(Generic[T]):
+class _CachedList[T]:
     """A list from Redis that many jobs search at the same time."""
 
     def __init__(self, store: Store, clock: Clock, read: Callable[[], Plan[list[T]]]) -> None:

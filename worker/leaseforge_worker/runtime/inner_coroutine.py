@@ -28,7 +28,6 @@ class InnerCoroutine:
         self._lock = threading.Lock()
         self._is_open = True
         self._is_interrupted = False
-        safe_interrupts.register_thread()
 
     @property
     def is_in_sync_code(self) -> bool:
@@ -62,7 +61,6 @@ class InnerCoroutine:
             self._is_open = False
         if self._is_interrupted:
             safe_interrupts.withdraw(self._thread_id)
-            safe_interrupts.restore_tracer()
 
     def _cancel(self) -> None:
         if safe_interrupts.withdraw(self._thread_id):

@@ -1,7 +1,7 @@
 """Raises `Interrupted` in a thread at its next safe point. Nothing is watched until an interruption is due."""
 
-import ctypes
 import os
+import subprocess
 import sys
 import threading
 import time
@@ -21,7 +21,7 @@ _CALLBACK_PATIENCE_S = 0.25
 """A library gets this long to return. Then own code that it calls is interrupted too: that may be the whole task."""
 _WAITING_LOOPS = {
     ("subprocess", "Popen._wait"): ("run", "call", "check_call", "check_output"),
-    ("subprocess", "Popen._communicate"): ("run", "check_output"),
+    ("subprocess", "_communicate_io_posix"): ("run", "check_output"),
     ("shutil", "copyfileobj"): ("copyfileobj",),
 }
 """Loops that count as own code if own code has called one of these functions.
@@ -47,6 +47,11 @@ class _Due:
 
 _due: dict[int, _Due] = {}
 _lock = threading.RLock()
+_tool = _second_tool = -1
+_HOT_STARTS = 1000
+"""Events reach all threads. A function that other threads start this often is left alone, to keep them fast."""
+_events = sys.monitoring.events
+_starts: Counter[int] = Counter()
 
 
 @cache
@@ -54,16 +59,18 @@ def find_obstacle() -> str:
     """Returns why this process cannot interrupt at safe points, or ''. With an obstacle, `request` raises nothing."""
     if not is_bytecode_known():
         return "the bytecode of this Python is unknown; upgrade Leaseforge"
+    # With these, `subprocess.run(timeout=...)` blocks in one call until its timeout. Without them it polls in a loop.
+    vars(subprocess).update(_CAN_USE_PIDFD_OPEN=False, _CAN_USE_KQUEUE=False)
     with _lock:
         return _install()
 
 
 def request(thread_id: int, reason: str, task_module: str, root: FrameType | None = None) -> None:
-    """Interrupts a thread that has called `register_thread`. With `root`, only in code that this frame has called."""
+    """Interrupts a thread. With `root`, only in code that this frame has called."""
     with _lock:
         due = _due[thread_id] = _Due(reason, task_module, root)
         if not find_obstacle():
-            _start_watching(thread_id)
+            _start_watching()
             _watch_stack(due, thread_frames(thread_id))
 
 
@@ -110,120 +117,67 @@ def _raise_if_safe(due: _Due, frame: FrameType, offset: int) -> None:
         raise Interrupted(due.reason)
 
 
-if sys.version_info >= (3, 12):
-    _tool = _second_tool = -1
-    _HOT_STARTS = 1000
-    """Events reach all threads. A function that other threads start this often is left alone, to keep them fast."""
-    _events = sys.monitoring.events
-    _starts: Counter[int] = Counter()
-
-    def register_thread() -> None:
-        """A thread calls this before its first task. Only Python 3.11 needs it."""
-
-    def restore_tracer() -> None:
-        """A thread calls this after an interruption. Only Python 3.11 needs it."""
-
-    def _install() -> str:
-        global _tool, _second_tool
-        if _tool >= 0:
-            return ""
-        free = [tool for tool in (4, 3, 5, 0) if not sys.monitoring.get_tool(tool)]
-        if len(free) < 2:
-            return "other tools use the ids of sys.monitoring; turn off a profiler or debugger"
-        _tool, _second_tool = free[:2]
-        sys.monitoring.use_tool_id(_tool, "leaseforge")
-        sys.monitoring.use_tool_id(_second_tool, "leaseforge")
-        sys.monitoring.register_callback(_tool, _events.PY_START, _on_start)
-        sys.monitoring.register_callback(_tool, _events.PY_RESUME, _on_start)
-        sys.monitoring.register_callback(_tool, _events.INSTRUCTION, _on_instruction)
+def _install() -> str:
+    global _tool, _second_tool
+    if _tool >= 0:
         return ""
+    free = [tool for tool in (4, 3, 5, 0) if not sys.monitoring.get_tool(tool)]
+    if len(free) < 2:
+        return "other tools use the ids of sys.monitoring; turn off a profiler or debugger"
+    _tool, _second_tool = free[:2]
+    sys.monitoring.use_tool_id(_tool, "leaseforge")
+    sys.monitoring.use_tool_id(_second_tool, "leaseforge")
+    sys.monitoring.register_callback(_tool, _events.PY_START, _on_start)
+    sys.monitoring.register_callback(_tool, _events.PY_RESUME, _on_start)
+    sys.monitoring.register_callback(_tool, _events.INSTRUCTION, _on_instruction)
+    return ""
 
-    def _start_watching(_thread_id: int) -> None:
-        sys.monitoring.set_events(_tool, _events.PY_START | _events.PY_RESUME)
-        sys.monitoring.restart_events()
-        _starts.clear()
 
-    def _watch(due: _Due, frame: FrameType) -> None:
-        code = frame.f_code
-        if id(code) not in due.watched:
-            due.watched[id(code)] = code
-            # Python drops our events when code gets its second tool, such as a profiler. So it gets that tool first.
-            sys.monitoring.set_local_events(_second_tool, code, _events.PY_START)
-            # Not the events CALL and JUMP: on Python 3.12, an exception from a JUMP event skips `finally`.
-            sys.monitoring.set_local_events(_tool, code, _events.INSTRUCTION)
-            sys.monitoring.set_local_events(_second_tool, code, 0)
+def _start_watching() -> None:
+    sys.monitoring.set_events(_tool, _events.PY_START | _events.PY_RESUME)
+    sys.monitoring.restart_events()
+    _starts.clear()
 
-    def _stop_watching(due: _Due) -> None:
-        for key, code in due.watched.items():
-            if not any(key in other.watched for other in _due.values()):
-                sys.monitoring.set_local_events(_tool, code, 0)
-        if not _due:
-            sys.monitoring.set_events(_tool, 0)
 
-    def _on_start(code: CodeType, _offset: int) -> object:
-        """Finds own code that was not on the stack: a coroutine under `asyncio.run`, a helper, a callback."""
-        frame = sys._getframe(1)
-        if not any(due.may_stop_in(frame) for due in list(_due.values())):
-            return sys.monitoring.DISABLE
-        if threading.get_ident() not in _due:
-            _starts[id(code)] += 1
-            return sys.monitoring.DISABLE if _starts[id(code)] > _HOT_STARTS else None
-        with _lock:
-            if due := _due.get(threading.get_ident()):
-                _watch(due, frame)
-        return None
+def _watch(due: _Due, frame: FrameType) -> None:
+    code = frame.f_code
+    if id(code) not in due.watched:
+        due.watched[id(code)] = code
+        # Python drops our events when code gets its second tool, such as a profiler. So it gets that tool first.
+        sys.monitoring.set_local_events(_second_tool, code, _events.PY_START)
+        # Not the events CALL and JUMP: on Python 3.12, an exception from a JUMP event skips `finally`.
+        sys.monitoring.set_local_events(_tool, code, _events.INSTRUCTION)
+        sys.monitoring.set_local_events(_second_tool, code, 0)
 
-    def _on_instruction(code: CodeType, offset: int) -> object:
-        if offset not in offsets(code).safe:
-            return sys.monitoring.DISABLE
+
+def _stop_watching(due: _Due) -> None:
+    for key, code in due.watched.items():
+        if not any(key in other.watched for other in _due.values()):
+            sys.monitoring.set_local_events(_tool, code, 0)
+    if not _due:
+        sys.monitoring.set_events(_tool, 0)
+
+
+def _on_start(code: CodeType, _offset: int) -> object:
+    """Finds own code that was not on the stack: a coroutine under `asyncio.run`, a helper, a callback."""
+    frame = sys._getframe(1)
+    if not any(due.may_stop_in(frame) for due in list(_due.values())):
+        return sys.monitoring.DISABLE
+    if threading.get_ident() not in _due:
+        _starts[id(code)] += 1
+        return sys.monitoring.DISABLE if _starts[id(code)] > _HOT_STARTS else None
+    with _lock:
         if due := _due.get(threading.get_ident()):
-            _raise_if_safe(due, sys._getframe(1), offset)
-        return None
+            _watch(due, frame)
+    return None
 
-else:
-    # Only the C API can start to trace another thread. Python 3.11 gets security fixes only, so it will not change.
-    _Tracer = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.py_object, ctypes.c_int, ctypes.c_void_p)
-    _SetTrace = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.c_void_p, _Tracer, ctypes.c_void_p)
-    _GetState = ctypes.PYFUNCTYPE(ctypes.c_void_p)
-    _states: dict[int, int] = {}
-    _local = threading.local()
 
-    def register_thread() -> None:
-        """A thread calls this before its first task."""
-        _local.tracer = sys.gettrace()
-        if not find_obstacle():
-            _states[threading.get_ident()] = _GetState(("PyThreadState_Get", ctypes.pythonapi))()
-
-    def restore_tracer() -> None:
-        """A thread calls this after an interruption. Coverage or a debugger gets the thread back."""
-        sys.settrace(_local.tracer)
-
-    def _install() -> str:
-        return "" if hasattr(ctypes.pythonapi, "_PyEval_SetTrace") else "this build of Python cannot trace a thread"
-
-    def _start_watching(thread_id: int) -> None:
-        _SetTrace(("_PyEval_SetTrace", ctypes.pythonapi))(_states[thread_id], _start_tracing, None)
-
-    def _watch(_interruption: _Due, frame: FrameType) -> None:
-        frame.f_trace, frame.f_trace_opcodes = _trace, True
-
-    def _stop_watching(_interruption: _Due) -> None:
-        """Python stops tracing when the tracer raises."""
-
-    @_Tracer  # type: ignore[untyped-decorator]
-    def _start_tracing(_object: object, frame: FrameType, _event: int, _argument: object) -> int:
-        """Runs in the interrupted thread. It cannot raise through ctypes, so it installs a tracer that can."""
-        if due := _due.get(threading.get_ident()):
-            _watch_stack(due, [caller for caller, _ in walk_stack(frame)])
-        sys.settrace(_trace)
-        return 0
-
-    def _trace(frame: FrameType, event: str, _argument: object) -> None:
-        if due := _due.get(threading.get_ident()):
-            if event == "opcode":
-                _raise_if_safe(due, frame, frame.f_lasti)
-            elif event == "call" and due.may_stop_in(frame):
-                _watch(due, frame)
+def _on_instruction(code: CodeType, offset: int) -> object:
+    if offset not in offsets(code).safe:
+        return sys.monitoring.DISABLE
+    if due := _due.get(threading.get_ident()):
+        _raise_if_safe(due, sys._getframe(1), offset)
+    return None
 
 
 def _after_fork() -> None:

@@ -5,12 +5,10 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import ContextVar, copy_context
-from typing import Any, TypeVar
+from typing import Any
 
 from leaseforge.tasks.django_connections import with_connections
 from leaseforge_worker.jobs.job import ClaimedJob
-
-T = TypeVar("T")
 
 running_job: ContextVar[ClaimedJob | None] = ContextVar("running_job", default=None)
 """The job of a coroutine handler and of its sub-tasks."""
@@ -27,7 +25,7 @@ class ToThreadPool(ThreadPoolExecutor):
     def __init__(self, slots: int) -> None:
         super().__init__(slots + spare_threads(slots), thread_name_prefix="to_thread")
 
-    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+    def submit[T](self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         """Runs the function in a copy of the caller's context variables. The thread's own would reach the next job."""
         job, fn = running_job.get(), with_connections(fn)
         if job is None:

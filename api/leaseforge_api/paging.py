@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Annotated, Any, Generic, TypeVar
+from typing import Annotated, Any
 from urllib.parse import urlencode
 
 from cryptography.exceptions import InvalidTag
@@ -19,8 +19,6 @@ from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.key_ring import derive
 
-T = TypeVar("T")
-
 Limit = Annotated[int, QueryParameter(ge=1, le=limits.MAX_PAGE, description="Maximum number of items on a page.")]
 Cursor = Annotated[str | None, QueryParameter(max_length=384, description="`next` of the previous page.")]
 QueueFilter = Annotated[str | None, QueryParameter(description="Only this queue. Default: all queues.")]
@@ -31,7 +29,7 @@ _SALT_BYTES = 8
 _NOT_OURS = "is not a cursor of this list: use `next` of the previous page, with the same filters"
 
 
-class PageResponse(Struct, Generic[T], frozen=True):
+class PageResponse[T](Struct, frozen=True):
     """One page. `total` counts all items; `next` is the cursor of the next page, null on the last one."""
 
     items: list[T]
@@ -53,11 +51,11 @@ class PageRequest:
         """Number of items before the page, for lists that use offsets."""
         return int(self.position or 0)
 
-    def slice(self, items: Sequence[T]) -> Sequence[T]:
+    def slice[T](self, items: Sequence[T]) -> Sequence[T]:
         """The page's items from a complete list."""
         return items[self.offset : self.offset + self.limit]
 
-    def response(self, items: Sequence[T], total: int) -> PageResponse[T]:
+    def response[T](self, items: Sequence[T], total: int) -> PageResponse[T]:
         """The response with these items. There may be fewer than `limit` if some were deleted meanwhile."""
         following = self.offset + self.limit
         return PageResponse([*items], total, self.cursor_for(following) if following < total else None)

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 from types import NoneType
-from typing import Any, Literal, TypeVar, get_args, get_origin
+from typing import Any, Literal, get_args, get_origin
 
 from msgspec import UNSET, Struct, UnsetType, structs
 
@@ -10,15 +10,13 @@ from leaseforge_api.field_types import Instant, instant_of
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 
-S = TypeVar("S", bound=Struct)
 
-
-def redact(response: S, identity: Identity, unless: Permission, *, keep: Collection[str]) -> S:
+def redact[S: Struct](response: S, identity: Identity, unless: Permission, *, keep: Collection[str]) -> S:
     """Calls `hide_fields`, unless the caller has the permission."""
     return response if identity.can(unless) else hide_fields(response, keep)
 
 
-def hide_fields(response: S, keep: Collection[str]) -> S:
+def hide_fields[S: Struct](response: S, keep: Collection[str]) -> S:
     """Empties all fields except `keep`, and names them in `hidden_fields`. The response still fits its schema.
 
     A name such as `limits.burst` keeps one field of an inner object, or of each object in a list.
@@ -32,7 +30,7 @@ def sent_fields(request: Struct) -> list[str]:
     return [name for name in request.__struct_fields__ if getattr(request, name) is not UNSET]
 
 
-def _empty_fields(response: S, keep: Collection[str] = ()) -> tuple[S, list[str]]:
+def _empty_fields[S: Struct](response: S, keep: Collection[str] = ()) -> tuple[S, list[str]]:
     """Returns the emptied response, and the names of the emptied fields."""
     values: dict[str, Any] = {}
     hidden: list[str] = []

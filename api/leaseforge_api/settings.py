@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from leaseforge.common.config import EngineSettings, host_and_port, read_settings, seconds, setting
@@ -13,7 +12,6 @@ from leaseforge.observability.settings import ProcessSettings
 from leaseforge_auth.oidc.settings import OidcSettings
 from leaseforge_auth.settings import AuthSettings
 
-S = TypeVar("S")
 TRACE_ID = "{trace_id}"
 
 
@@ -108,7 +106,7 @@ def _completed(oidc: OidcSettings, auth: AuthSettings, problems: list[FieldProbl
         return None
 
 
-def _read(part: type[S], environ: Mapping[str, str], problems: list[FieldProblem]) -> S | None:
+def _read[S](part: type[S], environ: Mapping[str, str], problems: list[FieldProblem]) -> S | None:
     try:
         return read_settings(part, environ)
     except SettingsError as error:

@@ -2,14 +2,12 @@
 
 from collections.abc import Callable, Sequence
 from importlib.resources import files
-from typing import Any, TypeVar
+from typing import Any
 
 from leaseforge.store.call import Arg, Call, ReplicaWait
 from leaseforge.store.scripts import SCRIPTS as ENGINE_SCRIPTS
 from leaseforge.store.scripts import ScriptLibrary
 from leaseforge_auth.keys import FIXED_KEYS, SCRIPT_KEYS
-
-T = TypeVar("T")
 
 SCRIPTS = ScriptLibrary(files("leaseforge_auth"), base=ENGINE_SCRIPTS, key_types=SCRIPT_KEYS)
 _ENDS_ACCESS = frozenset(
@@ -21,7 +19,7 @@ _ENDS_ACCESS = frozenset(
 """These scripts wait for a replica, so that a failover does not give the access back."""
 
 
-def script_call(
+def script_call[T](
     name: str, args: tuple[tuple[str, Arg], ...], read: Callable[[Any], T], rest: Sequence[Arg] = (), /, **passed: str
 ) -> Call[T]:
     """A call with the keys that the script's header names. `passed` has those that are not fixed."""

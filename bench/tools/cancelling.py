@@ -34,7 +34,8 @@ _times: asyncio.Queue[float] = asyncio.Queue()
 async def nested(depth: int) -> None:
     """Waits for a child. At depth 0 it reports when it starts and when it stops."""
     if depth:
-        return await AsyncSteps().call("child", named_job("nested", {"depth": depth - 1}, queue=QUEUE))
+        await AsyncSteps().call("child", named_job("nested", {"depth": depth - 1}, queue=QUEUE))
+        return
     try:
         _times.put_nowait(time.monotonic())
         await asyncio.Event().wait()

@@ -129,7 +129,7 @@ def main(arguments: Sequence[str] | None = None, *, has_parent: bool = False) ->
         command = error.ctx.command_path if isinstance(error, click.UsageError) and error.ctx else "leaseforge"
         click.echo(f"leaseforge: {error.format_message()} (see {command} --help)", err=True)
         sys.exit(error.exit_code)
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         sys.exit(ExitCode.INTERRUPTED)
     except BrokenPipeError:
         # The reader of the output has exited, as in `leaseforge version | head -0`.

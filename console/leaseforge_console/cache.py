@@ -4,9 +4,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 MAX_ENTRIES = 512
 """The cache is emptied when it reaches this size."""
@@ -25,7 +23,7 @@ class TimedCache:
     def __init__(self) -> None:
         self._entries: dict[Hashable, _Entry] = {}
 
-    async def get(self, key: Hashable, read: Callable[[], Awaitable[T]], *, ttl_s: float) -> T:
+    async def get[T](self, key: Hashable, read: Callable[[], Awaitable[T]], *, ttl_s: float) -> T:
         """Returns a value that is at most `ttl_s` old. Concurrent callers share one read."""
         if key not in self._entries and len(self._entries) >= MAX_ENTRIES:
             self._entries.clear()

@@ -64,7 +64,7 @@ def read(value: str | None, *, csrf_token: str) -> tuple[Flash, ...]:
         if not hmac.compare_digest(signature, _sign(content, csrf_token)):
             return ()
         return (msgspec.json.decode(content, type=Flash),)
-    except (binascii.Error, msgspec.MsgspecError, ValueError):
+    except binascii.Error, msgspec.MsgspecError, ValueError:
         return ()
 
 

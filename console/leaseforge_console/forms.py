@@ -14,9 +14,8 @@ MAX_TEXT = 1_000
 MAX_LINES_TEXT = 2_000_000
 """Above the request size limit, so that each form can report its own limit beside the field."""
 
-T = TypeVar("T")
-Choice = TypeVar("Choice", bound=StrEnum)
-FromForm = Annotated[T, Body(media_type=RequestEncodingType.URL_ENCODED)]
+Form = TypeVar("Form")
+FromForm = Annotated[Form, Body(media_type=RequestEncodingType.URL_ENCODED)]
 """A form that Litestar decodes into a dataclass."""
 
 
@@ -59,7 +58,7 @@ class FormData:
             raise BadInput([FieldProblem("epoch", "must be a whole number")])
         return int(value) if value else None
 
-    def choices(self, name: str, choices: type[Choice]) -> tuple[Choice, ...]:
+    def choices[Choice: StrEnum](self, name: str, choices: type[Choice]) -> tuple[Choice, ...]:
         """Returns the checked options. Raises BadInput for an unknown one."""
         values = dict.fromkeys(value for field, value in self._pairs if field == name and value)
         try:

@@ -4,7 +4,6 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import datetime
-from typing import TypeVar
 
 from leaseforge.common.times import parse_local_time
 from leaseforge.core.transitions.queue_actions import check_pause_end
@@ -18,15 +17,13 @@ from leaseforge_console.paths import HOME
 from leaseforge_console.tables import Table, TableQuery
 from leaseforge_control.actions.context import ActionContext
 
-Row = TypeVar("Row")
-
 
 def query_form(ctx: RequestContext) -> FormData:
     """The fields in the address, as a selection bar sends them."""
     return FormData(list(ctx.request.query_params.multi_items()))
 
 
-def find_all_matches(form: FormData, table: Table[Row], rows: Sequence[Row]) -> list[Row]:
+def find_all_matches[Row](form: FormData, table: Table[Row], rows: Sequence[Row]) -> list[Row]:
     """The rows behind "Select all": those that match the search and the filter, on all pages."""
     return table.find(rows, TableQuery(form.text("q"), form.text("only")))
 

@@ -2,15 +2,13 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Annotated, Any, Generic, TypeVar
+from typing import Annotated, Any
 from urllib.parse import urlencode
 
 from litestar.params import FromQuery, QueryParameter
 
 from leaseforge.model import limits
 from leaseforge_console.filters import plural
-
-Row = TypeVar("Row")
 
 MAX_SEARCH = 100
 
@@ -54,7 +52,7 @@ class TableQuery:
 
 
 @dataclass(frozen=True, slots=True)
-class Column(Generic[Row]):
+class Column[Row]:
     """A sortable column. `sort_label` describes its order in the sort menu."""
 
     name: str
@@ -83,7 +81,7 @@ class Choice:
 
 
 @dataclass(frozen=True, slots=True)
-class TablePage(Generic[Row]):
+class TablePage[Row]:
     """One page of a table. `found` of `total` rows match; `heads` is keyed by column name."""
 
     query: TableQuery
@@ -98,7 +96,7 @@ class TablePage(Generic[Row]):
 
 
 @dataclass(frozen=True, slots=True)
-class Table(Generic[Row]):
+class Table[Row]:
     """A table in memory. The first column is the default order. A filter is (name, label, predicate)."""
 
     path: str

@@ -1,19 +1,16 @@
 """Decodes records that the server stores as JSON. One damaged record must not hide the others."""
 
 from functools import lru_cache
-from typing import TypeVar
 
 import msgspec
 import structlog
 
 from leaseforge.observability import log_events
 
-T = TypeVar("T")
-
 log = structlog.get_logger()
 
 
-def decode_record(stored: bytes, model: type[T]) -> T | None:
+def decode_record[T](stored: bytes, model: type[T]) -> T | None:
     """Returns the record, or None if it is empty or damaged."""
     try:
         return msgspec.json.decode(stored, type=model) if stored else None

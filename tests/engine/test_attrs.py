@@ -1,4 +1,4 @@
-"""Values of attrs classes. They stand apart, because `make test-pythons` runs tasks/ without attrs."""
+"""Values of attrs classes."""
 
 import attrs
 

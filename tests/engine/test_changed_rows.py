@@ -1,4 +1,4 @@
-"""Rows as items of a loop. They stand apart, because `make test-pythons` runs worker/ without SQLAlchemy."""
+"""Rows as items of a loop."""
 
 from functools import partial
 

@@ -45,7 +45,7 @@ class Comparison(WorkerComparison):
             return
         try:
             self._do(action)
-        except (LostStep, AssertionError):
+        except LostStep, AssertionError:
             if not self._clock.is_lost:
                 raise
             self.lost += 1

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from hashlib import md5
-from typing import Any, TypeVar
+from typing import Any
 
 from leaseforge.core.transitions.enqueue import register_queue
 from leaseforge.core.transitions.journal_setting import enable_journal
@@ -21,7 +21,6 @@ from tests.model.journal_check import JournalCheck
 from tests.model.pictures import differences, see
 from tests.model.queue_model import QueueModel
 
-T = TypeVar("T")
 MAX_RECOVERIES = 2
 DEFAULT_ATTEMPTS = 3
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -121,7 +120,7 @@ class ComparisonBase:
     def _told(self, plan: Any) -> tuple[str, str]:
         try:
             return str(self._store.run(plan)), ""
-        except (JobNotFound, QueueNotFound):
+        except JobNotFound, QueueNotFound:
             return "not_found", ""
         except InvalidTransition as error:
             return "conflict", error.state
@@ -129,7 +128,7 @@ class ComparisonBase:
             return "conflict", error.holder
 
 
-def picked(pool: Sequence[T], pick: int) -> T:
+def picked[T](pool: Sequence[T], pick: int) -> T:
     """The last ones are the likeliest to matter."""
     return pool[-1 - pick % len(pool)]
 

@@ -4,6 +4,7 @@
 does not show. It must also work with the code of the latest release.
 """
 
+import annotationlib
 import dataclasses
 import enum
 import importlib
@@ -109,7 +110,7 @@ def members(name, cls):
     if issubclass(cls, BaseException):
         yield from (f"{name} is {base.__name__}" for base in cls.__mro__[1:-1])
     for base in ours:
-        fields = vars(base).get("__annotations__", ())
+        fields = annotationlib.get_annotations(base, format=annotationlib.Format.STRING)
         yield from (f"{name}.{field}" for field in fields if field[0] != "_" and is_shown(name, field))
         for member in (member for member in vars(base) if is_shown(name, member)):
             value = inspect.getattr_static(cls, member)

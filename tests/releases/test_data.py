@@ -106,7 +106,7 @@ def is_overdue(old: Any, new: Any) -> bool:
 def is_moved_time(old: Any, new: Any, shift: timedelta) -> bool:
     try:
         return datetime.fromisoformat(new) - datetime.fromisoformat(old) == shift
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
 
 

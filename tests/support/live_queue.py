@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any, Self, TypeVar, cast
+from typing import Any, Self, cast
 
 from leaseforge.core.queries.jobs import get_job, list_jobs
 from leaseforge.core.queries.queues import get_queue
@@ -28,7 +28,6 @@ from leaseforge.store.sync_store import connect_sync
 from tests.support.audit import Snapshot, audit, differences, snapshot
 from tests.support.raw_client import raw_client
 
-T = TypeVar("T")
 LEASE_MS = 60_000
 """Long, so that no pause of a busy machine decides what a test sees."""
 
@@ -57,7 +56,7 @@ class LiveQueue:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def run(self, work: Call[T] | Plan[T]) -> T:
+    def run[T](self, work: Call[T] | Plan[T]) -> T:
         return self.store.run(work)
 
     # what producers, workers and operators do
@@ -250,7 +249,7 @@ def settlement(claimed: Claim, outcome: Outcome, **details: Any) -> Settlement:
     return Settlement(claimed.id, claimed.token, outcome, **details)
 
 
-def replies_lost(plan: Plan[T]) -> Plan[T]:
+def replies_lost[T](plan: Plan[T]) -> Plan[T]:
     """A plan each of whose calls is carried out twice and hears only the second answer."""
     step = next(plan)
     while True:

@@ -12,11 +12,13 @@ PATIENCE_S = 30.0
 
 
 @overload
-async def eventually(
+async def eventually[Value](
     condition: Callable[[], Awaitable[Value]], *, within_s: float = ..., every_s: float = ...
 ) -> Value: ...
 @overload
-async def eventually(condition: Callable[[], Value], *, within_s: float = ..., every_s: float = ...) -> Value: ...
+async def eventually[Value](
+    condition: Callable[[], Value], *, within_s: float = ..., every_s: float = ...
+) -> Value: ...
 async def eventually(condition: Callable[[], Any], *, within_s: float = PATIENCE_S, every_s: float = 0.02) -> Any:
     """Call the condition (plain or async) until its answer is truthy, and return that answer.
 
@@ -37,7 +39,9 @@ async def eventually(condition: Callable[[], Any], *, within_s: float = PATIENCE
         await asyncio.sleep(every_s)
 
 
-def eventually_sync(condition: Callable[[], Value], *, within_s: float = PATIENCE_S, every_s: float = 0.02) -> Value:
+def eventually_sync[Value](
+    condition: Callable[[], Value], *, within_s: float = PATIENCE_S, every_s: float = 0.02
+) -> Value:
     """The same for tests without an event loop."""
     deadline = time.monotonic() + within_s
     while True:

@@ -6,7 +6,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 import grpc
 import structlog
@@ -24,7 +24,7 @@ from leaseforge_api.grpc.metrics import GatewayMeters
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.errors import NotAuthenticated, QueueNotPermitted
 
-Handler: TypeAlias = "grpc.RpcMethodHandler[Any, Any]"
+type Handler = "grpc.RpcMethodHandler[Any, Any]"
 MAX_REFLECTIONS = 8
 """Open calls of the reflection service. It needs no token, and each call can send messages of 4 MB."""
 _HANDLERS: Mapping[tuple[bool, bool], Callable[..., "Handler"]] = {

@@ -143,7 +143,7 @@ async def _check_redis(store: Store, meters: GatewayMeters) -> None:
         async with asyncio.timeout(PING_PATIENCE_S):
             await store.ping()
         meters.redis_ok = True
-    except (StoreError, TimeoutError):
+    except StoreError, TimeoutError:
         meters.redis_ok = False
     meters.heartbeats.beat(REDIS_LOOP)
 

@@ -16,9 +16,9 @@ _UNTIL_UPGRADE = re.compile(rb"([A-Z]+ \S+ HTTP/1\.[01]\r\n(?:[^\r\n]+\r\n)*?)[U
 class HttpProtocol(HttpToolsProtocol):
     """Hides the header `Upgrade` from the parser."""
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         """Renames the header. Its length stays, so that no request can end at another place."""
-        if b"pgrade:" in data and (head := _UNTIL_UPGRADE.match(data)):
+        if b"pgrade:" in bytes(data) and (head := _UNTIL_UPGRADE.match(data)):
             data = head[1] + b"Ignored" + data[head.end() :]
         super().data_received(data)
 

@@ -74,7 +74,7 @@ async def _health(store: Store, word: str) -> Response[Health]:
     try:
         async with asyncio.timeout(PATIENCE_S):
             await store.ping()
-    except (StoreError, TimeoutError):
+    except StoreError, TimeoutError:
         return Response(Health("unavailable", "unreachable"), status_code=503)
     return Response(Health(word, "ok"))
 

@@ -10,7 +10,6 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import lru_cache
 from importlib.resources import files
-from typing import TypeVar
 
 from argon2 import PasswordHasher, Type, extract_parameters
 from argon2.exceptions import InvalidHashError, VerificationError
@@ -41,8 +40,6 @@ _WALKS = (
     "1a2b3c4d5e6f7g8h",
 )
 _PATTERNS = (*_WALKS, *(walk[::-1] for walk in _WALKS))
-
-Result = TypeVar("Result")
 
 
 class Passwords:
@@ -87,10 +84,10 @@ class Passwords:
     def _matches(self, encoded: str, password: bytes) -> bool:
         try:
             return self._hasher.verify(encoded, password)
-        except (VerificationError, InvalidHashError):
+        except VerificationError, InvalidHashError:
             return False
 
-    async def _run(self, work: Callable[[], Result]) -> Result:
+    async def _run[Result](self, work: Callable[[], Result]) -> Result:
         if self._pending >= self._limit:
             raise TooBusy
         self._pending += 1

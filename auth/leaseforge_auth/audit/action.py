@@ -211,7 +211,7 @@ async def read_reason(request: "Request[Any, Any, Any]", read_json: ReadJson) ->
         if kind != "application/x-www-form-urlencoded":
             return request.query_params.get("reason", "")
         given = (await request.form()).get("reason", "")
-    except (BadInput, UnicodeDecodeError):
+    except BadInput, UnicodeDecodeError:
         return ""  # the route reports what is wrong with the body
     if isinstance(given, str) and len(given) > MAX_REASON:
         raise BadInput([FieldProblem("reason", f"must be {MAX_REASON} characters at most")])

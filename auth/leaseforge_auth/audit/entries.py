@@ -72,7 +72,7 @@ class Stored(msgspec.Struct, frozen=True):
         """Decodes the entry. Returns None if it is damaged."""
         try:
             return decode(self.body)
-        except (msgspec.MsgspecError, UnicodeDecodeError):
+        except msgspec.MsgspecError, UnicodeDecodeError:
             return None
 
 

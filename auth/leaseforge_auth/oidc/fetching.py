@@ -183,7 +183,7 @@ async def _read(response: httpcore.Response, host: str) -> JsonResponse:
             raise SsoUnavailable("provider_answer", f"{host} sent more than 1 MiB")
     try:
         document = msgspec.json.decode(body)
-    except (msgspec.MsgspecError, RecursionError, UnicodeDecodeError):
+    except msgspec.MsgspecError, RecursionError, UnicodeDecodeError:
         document = None
     if not isinstance(document, dict):
         if response.status < 300:

@@ -199,7 +199,7 @@ class SingleSignOn:
             return None
         try:
             metadata = await self._provider.metadata()
-        except (SsoUnavailable, SsoMisconfigured):
+        except SsoUnavailable, SsoMisconfigured:
             return None
         if not metadata.end_session_endpoint:
             return None

@@ -36,7 +36,7 @@ def run_bulk_operation(client: ApiClient, request: Mapping[str, Any], *, yes: bo
         click.echo(printable(f"warning: {warning}"), err=True)
     try:
         confirm(f"{request['action'].capitalize()} {plural(total, 'job')}?", yes=yes or not total)
-    except (CommandFailed, click.Abort):
+    except CommandFailed, click.Abort:
         client.post(f"{path}/abort")
         raise
     with _abort_on_interrupt(client, operation["id"]):

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import UTC, datetime
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 import msgspec
@@ -17,7 +17,6 @@ from leaseforge.model.errors import BadInput
 from leaseforge_cli.api_client.client import printable
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
-F = TypeVar("F", bound=Callable[..., Any])
 Columns = Mapping[str, Callable[[Mapping[str, Any]], object]]
 _UNITS = ((86_400.0, "d"), (3600.0, "h"), (60.0, "m"))
 MIN_LAST_COLUMN = 20
@@ -29,7 +28,7 @@ yes_option = click.option("--yes", is_flag=True, help="skip the confirmation")
 reason_option = click.option("--reason", metavar="TEXT", help="reason for the audit log")
 
 
-def limit_option(noun: str) -> Callable[[F], F]:
+def limit_option[F: Callable[..., Any]](noun: str) -> Callable[[F], F]:
     """Creates the option --limit."""
     return click.option(
         "--limit",
@@ -41,7 +40,7 @@ def limit_option(noun: str) -> Callable[[F], F]:
     )
 
 
-def search_options(command: F) -> F:
+def search_options[F: Callable[..., Any]](command: F) -> F:
     """Adds the filters that all lists of jobs have."""
     for option in (
         click.option("--error", metavar="TEXT", help="text in the last error"),

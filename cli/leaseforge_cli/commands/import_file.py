@@ -70,7 +70,7 @@ def _join_indented(first: int, numbered: Iterator[tuple[int, str]]) -> str:
     try:
         # The payload gets the bytes that it had in the export.
         return msgspec.json.format(text, indent=-1)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return text  # `read_job` reports the error
 
 

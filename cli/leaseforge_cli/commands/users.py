@@ -6,7 +6,7 @@ import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -33,8 +33,6 @@ from leaseforge_control.actions import catalog
 from leaseforge_control.actions import users as actions
 from leaseforge_control.actions.catalog import ActionRule
 from leaseforge_control.actions.context import ActionContext
-
-T = TypeVar("T")
 
 PAGE_SIZE = 100
 ROLES = click.Choice([role.value for role in Role])
@@ -234,7 +232,7 @@ def _act(
     asyncio.run(_run(settings, work))
 
 
-async def _run(settings: ServerSettings, work: Callable[[Store, Users], Awaitable[T]]) -> T:
+async def _run[T](settings: ServerSettings, work: Callable[[Store, Users], Awaitable[T]]) -> T:
     passwords = Passwords()
     try:
         async with connect_store(settings) as store:

@@ -37,7 +37,7 @@ async def wait_until_ready(address: tuple[str, int], root_path: str = "") -> Non
             async with asyncio.timeout(2.0):
                 if await _status(address, root_path) == 200:
                     return
-        except (OSError, TimeoutError):
+        except OSError, TimeoutError:
             pass
         await asyncio.sleep(0.1)
 

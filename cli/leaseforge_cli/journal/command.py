@@ -3,7 +3,7 @@
 import asyncio
 import os
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -16,7 +16,6 @@ from leaseforge_cli.api_client.output import duration, json_option, print_fields
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_cli.journal.settings import JournalCommandSettings
 
-T = TypeVar("T")
 REDIS_RETRY_S = 5.0
 MAX_SHOWN = 20
 
@@ -163,7 +162,7 @@ def _settings() -> JournalCommandSettings:
     return settings
 
 
-def _run(work: Callable[[Store, str], Awaitable[T]]) -> T:
+def _run[T](work: Callable[[Store, str], Awaitable[T]]) -> T:
     """Calls `work` with a connection to Redis and the URL of Postgres."""
     settings = _settings()
 

@@ -1,7 +1,7 @@
 """Senders of jobs over HTTP and gRPC. Each thread has one, with its own connection."""
 
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol, Self, TypeAlias
+from typing import Any, Protocol, Self
 
 from leaseforge_cli.api_client.client import ApiClient, Refused, Unreachable
 from leaseforge_cli.api_client.saved_login import ApiCredentials
@@ -33,7 +33,7 @@ class JobSender(Protocol):
         """
 
 
-OpenSender: TypeAlias = Callable[[Callable[[], None]], JobSender]
+type OpenSender = Callable[[Callable[[], None]], JobSender]
 """Opens the connection of a thread. The argument is called before each retry."""
 
 

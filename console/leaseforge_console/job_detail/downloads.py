@@ -40,7 +40,7 @@ def as_file(content: bytes, content_type: str, *, job_id: str, part: str, reveal
 def _is_well_formed(content: bytes) -> bool:
     try:
         msgspec.json.decode(content, type=msgspec.Raw)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return False
     return True
 

@@ -99,7 +99,7 @@ def payload_form(job_type: str, published: bytes | None) -> PayloadForm | None:
     """Builds the form, or returns None if the schema cannot be shown as form fields."""
     try:
         schema = msgspec.json.decode(published or b"null")
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return None
     defs = schema.get("$defs") if isinstance(schema, dict) else None
     defs = defs if isinstance(defs, dict) else {}
@@ -144,7 +144,7 @@ def texts_of(form: PayloadForm, payload: str) -> dict[str, str] | None:
         return None
     try:
         members = msgspec.json.decode(payload, type=dict[str, msgspec.Raw])
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return None
     by_name = {field.name: field for field in form.fields}
     texts = {}

@@ -3,7 +3,6 @@
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TypeVar
 
 from leaseforge_control.errors import TooBusy
 from leaseforge_control.live.reservation import Reservation
@@ -12,8 +11,6 @@ MAX_EXPORTS = 12
 MAX_EXPORTS_PER_USER = 3
 """Both limits apply per process."""
 SESSION_CHECK_S = 2.0
-
-T = TypeVar("T")
 
 
 class TooManyExports(TooBusy):
@@ -45,7 +42,7 @@ class ExportLimiter:
             del self._open[user]
 
 
-async def while_signed_in(source: AsyncIterator[T], has_ended: Callable[[], Awaitable[bool]]) -> AsyncIterator[T]:
+async def while_signed_in[T](source: AsyncIterator[T], has_ended: Callable[[], Awaitable[bool]]) -> AsyncIterator[T]:
     """Yields from `source`. Raises SessionEnded soon after the session ends."""
     checked_at = time.monotonic()
     async for item in source:

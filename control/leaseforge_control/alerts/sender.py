@@ -147,7 +147,7 @@ class AlertSender:
             return
         try:
             addresses = [str(found[4][0]) for found in socket.getaddrinfo(host, None)]
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise DestinationError("the host name cannot be resolved: check its spelling") from None
         if not all(is_allowed_address(address, is_own=False) for address in addresses):
             raise DestinationError("the host has a private address: add it to LEASEFORGE_ALERT_PRIVATE_HOSTS")

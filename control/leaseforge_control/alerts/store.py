@@ -1,7 +1,6 @@
 """Reads and changes the alert rules in Redis."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 import msgspec
 
@@ -11,8 +10,6 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Plan
 from leaseforge_control.alerts.model import AlertFilter, AlertRule
 from leaseforge_control.records import decode_record
-
-R = TypeVar("R", bound=AlertRule | None)
 
 
 def list_rules(*, with_damaged: bool = False) -> Plan[list[AlertRule]]:
@@ -43,7 +40,7 @@ def get_rule(name: str) -> Plan[AlertRule]:
     return rule
 
 
-def change_rule(name: str, change: Callable[[AlertRule | None], R]) -> Plan[R]:
+def change_rule[R: AlertRule | None](name: str, change: Callable[[AlertRule | None], R]) -> Plan[R]:
     """Applies `change`, and again after a concurrent change. None stands for no rule. Raises BadInput at the limit."""
     while True:
         stored = (yield from rules_call()).get(name, b"")

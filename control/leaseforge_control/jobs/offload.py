@@ -2,18 +2,14 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import ParamSpec, TypeVar
 
 from leaseforge.model.jobs import Job
 
 _SMALL_BYTES = 16 * 1024
 """Masking takes up to 1.5 µs per byte, so 25 ms for this size."""
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-async def run_sized(size: int, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def run_sized[**P, T](size: int, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Runs `work` directly if `size` is small, else in a thread."""
     if size <= _SMALL_BYTES:
         return work(*args, **kwargs)

@@ -264,7 +264,7 @@ class Live:
         """Reads one topic. Returns None after an unexpected error, so that other pages still get their updates."""
         try:
             return Update(at, snapshot, await topic.load(self._store, snapshot, *topic.args))
-        except (BulkNotFound, JobNotFound, QueueNotFound, WorkerNotFound):
+        except BulkNotFound, JobNotFound, QueueNotFound, WorkerNotFound:
             return Update(at, snapshot, gone=True)
         except LeaseforgeError as error:
             return Update(at, snapshot, trouble=str(error))

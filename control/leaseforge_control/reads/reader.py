@@ -1,7 +1,7 @@
 """Reads from Redis for one caller, and from the Postgres journal the jobs that Redis no longer has."""
 
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.steps import get_step
@@ -23,7 +23,6 @@ from leaseforge_control.reads.visibility import limit
 if TYPE_CHECKING:
     from leaseforge.features.journal.history import HistoryPage, JobHistory
 
-T = TypeVar("T")
 
 SHARED = Identity("", (), frozenset(Permission), "anonymous")
 """Reads the data that live pages share. Each page limits that data for its user."""
@@ -46,7 +45,7 @@ class Reader:
     identity: Identity
     history: "JobHistory | None" = None
 
-    async def run(self, plan: Call[T] | Plan[T]) -> T:
+    async def run[T](self, plan: Call[T] | Plan[T]) -> T:
         """Runs any read of the engine, and limits its result."""
         return limit(self.identity, await self.store.run(plan))
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, fields, is_dataclass, replace
 from datetime import date, datetime, timedelta, tzinfo
 from enum import Enum
 from types import NoneType
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from msgspec import Raw, Struct, structs
 
@@ -24,8 +24,6 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_control.reads.queries import is_field_term, queues_of
 
-T = TypeVar("T")
-
 HIDDEN_VALUE = "hidden"
 """Replaces the value of a search field in a query."""
 PUBLIC_TYPES = frozenset({str, int, float, bool, NoneType, datetime, ErrorGroup, History, QueueInfo, Throughput})
@@ -34,14 +32,14 @@ _VALUE_TYPES = (str, bytes, Raw, int, float, Enum, date, timedelta, tzinfo)
 
 
 @dataclass(frozen=True, slots=True)
-class FromPayload(Generic[T]):
+class FromPayload[T]:
     """A value that was made from payloads or results in `queue`. It is None for callers who may not read those."""
 
     queue: str
     value: T | None
 
 
-def limit(identity: Identity, data: T) -> T:
+def limit[T](identity: Identity, data: T) -> T:
     """Returns the data without what the caller may not see.
 
     Looks inside dataclasses, Structs and collections. Raises TypeError for other objects, which could hold anything.

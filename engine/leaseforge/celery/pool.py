@@ -37,7 +37,7 @@ def _count_cores() -> int:
     cores = os.cpu_count() or 1
     try:
         quota, period = map(int, _CPU_LIMIT.read_text("ascii").split())
-    except (OSError, ValueError):  # not in a container, or the quota is "max"
+    except OSError, ValueError:  # not in a container, or the quota is "max"
         return cores
     return min(cores, math.ceil(quota / period))
 

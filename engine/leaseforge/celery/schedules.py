@@ -28,7 +28,9 @@ class crontab:
         day_of_month: _Field = "*",
         month_of_year: _Field = "*",
     ) -> None:
-        self._fields = list(map(_expand, (minute, hour, day_of_month, month_of_year, day_of_week), _RANGES))
+        self._fields = list(
+            map(_expand, (minute, hour, day_of_month, month_of_year, day_of_week), _RANGES, strict=True)
+        )
         self.minute, self.hour, self.day_of_month, self.month_of_year, self.day_of_week = self._fields
 
     @classmethod
@@ -39,7 +41,7 @@ class crontab:
 
     def to_cron(self) -> str:
         """Returns the same times as a cron expression. Raises NotSupported if there is none."""
-        minute, hour, day, month, weekday = map(_format, self._fields, _RANGES)
+        minute, hour, day, month, weekday = map(_format, self._fields, _RANGES, strict=True)
         # Cron needs only one of day and weekday to match, unless one of them starts with a star.
         if not day.startswith("*") and not weekday.startswith("*"):
             week = min(self.day_of_month) // 7
@@ -57,7 +59,7 @@ class crontab:
         return isinstance(other, crontab) and self._fields == other._fields
 
     def __repr__(self) -> str:
-        return f"<crontab: {' '.join(map(_format, self._fields, _RANGES))}>"
+        return f"<crontab: {' '.join(map(_format, self._fields, _RANGES, strict=True))}>"
 
 
 @dataclass

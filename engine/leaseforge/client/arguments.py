@@ -3,14 +3,12 @@
 import functools
 import inspect
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from leaseforge.model.payloads import to_plain
 
-C = TypeVar("C", bound=type)
 
-
-def convert_arguments(client: C) -> C:
+def convert_arguments[C: type](client: C) -> C:
     """Wraps the constructor and the public methods. `enqueue` converts its own arguments, and pays for no wrapper."""
     for name, method in list(vars(client).items()):
         if not inspect.isfunction(method) or inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cache, partial
 from types import ModuleType
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary, WeakSet
 
 from leaseforge.client import eager_mode, pending_jobs
@@ -33,7 +33,6 @@ from leaseforge.tasks.enqueuer import JobHandle
 if TYPE_CHECKING:
     from leaseforge.client.django_transactions import Transaction
 
-Result = TypeVar("Result")
 _Loop = asyncio.AbstractEventLoop
 _LOOP_ATTRIBUTE = "_leaseforge_clients"
 
@@ -51,7 +50,7 @@ class _Clients:
     async def of_running_loop(self) -> AsyncClient:
         """The loop holds its client. A reference from here would keep a loop alive that the program has dropped."""
         loop = asyncio.get_running_loop()
-        owned: WeakKeyDictionary[_Clients, tuple[AsyncClient, AsyncGenerator[None, None]]] | None
+        owned: WeakKeyDictionary[_Clients, tuple[AsyncClient, AsyncGenerator[None]]] | None
         if (owned := getattr(loop, _LOOP_ATTRIBUTE, None)) is None:
             owned = WeakKeyDictionary()
             setattr(loop, _LOOP_ATTRIBUTE, owned)
@@ -65,7 +64,7 @@ class _Clients:
         return client
 
 
-async def _close_with_loop(client: AsyncClient) -> AsyncGenerator[None, None]:
+async def _close_with_loop(client: AsyncClient) -> AsyncGenerator[None]:
     """A loop closes its unfinished generators when it ends, or when they are dropped. It has no other such hook."""
     try:
         yield
@@ -183,7 +182,7 @@ def _load_django() -> ModuleType:
     return django_transactions
 
 
-def enqueue(job: NewJob[Result], *, waits_by_default: bool = True) -> JobHandle[Result]:
+def enqueue[Result](job: NewJob[Result], *, waits_by_default: bool = True) -> JobHandle[Result]:
     """Stores the checked job of `task.enqueue`, at once or at the commit of Django's transaction."""
     refuse_await(sys._getframe(1))
     eager: Client | None = None if eager_mode.mode is False else eager_mode.find_client()
@@ -200,7 +199,9 @@ def enqueue(job: NewJob[Result], *, waits_by_default: bool = True) -> JobHandle[
         raise
 
 
-def _enqueue_on_commit(job: NewJob[Result], transaction: "Transaction", eager: Client | None) -> JobHandle[Result]:
+def _enqueue_on_commit[Result](
+    job: NewJob[Result], transaction: "Transaction", eager: Client | None
+) -> JobHandle[Result]:
     if eager is not None:
         handle: JobHandle[Result] = JobHandle(job.id, job.queue, True, job.task)
         transaction.add(PendingJob.to_run(job, handle, partial(eager.enqueue, job)))
@@ -216,17 +217,17 @@ def _enqueue_on_commit(job: NewJob[Result], transaction: "Transaction", eager: C
     return handle
 
 
-def _enqueue_in_transaction(job: NewJob[Result]) -> JobHandle[Result] | None:
+def _enqueue_in_transaction[Result](job: NewJob[Result]) -> JobHandle[Result] | None:
     return enqueue(job) if _load_django().find_transaction() else None
 
 
-def result(job: JobRef[Result], timeout: Seconds | None) -> Result:
+def result[Result](job: JobRef[Result], timeout: Seconds | None) -> Result:
     """Waits for a job's result."""
     pending_jobs.store_early(job)
     return default_client().result(job, timeout=timeout)
 
 
-async def aenqueue(job: NewJob[Result]) -> JobHandle[Result]:
+async def aenqueue[Result](job: NewJob[Result]) -> JobHandle[Result]:
     """`enqueue` for asyncio."""
     if "django.db" in sys.modules:
         handle: JobHandle[Result] | None = await _load_django().try_in_orm_thread(partial(_enqueue_in_transaction, job))
@@ -242,7 +243,7 @@ async def aenqueue(job: NewJob[Result]) -> JobHandle[Result]:
         raise
 
 
-async def aenqueue_many(jobs: list[NewJob[Result]]) -> list[JobRef[Result]]:
+async def aenqueue_many[Result](jobs: list[NewJob[Result]]) -> list[JobRef[Result]]:
     """`default_client().enqueue_many` for asyncio."""
     if eager := eager_mode.find_client():
         return [await eager.aenqueue(job) for job in jobs]
@@ -250,7 +251,7 @@ async def aenqueue_many(jobs: list[NewJob[Result]]) -> list[JobRef[Result]]:
     return await client.enqueue_many(jobs)
 
 
-async def aresult(job: JobRef[Result], timeout: Seconds | None) -> Result:  # noqa: ASYNC109
+async def aresult[Result](job: JobRef[Result], timeout: Seconds | None) -> Result:  # noqa: ASYNC109
     """`result` for asyncio."""
     if pending_jobs.is_pending(job):
         await _load_django().try_in_orm_thread(partial(pending_jobs.store_early, job))

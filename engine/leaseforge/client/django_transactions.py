@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import groupby
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakKeyDictionary
 
 from asgiref.sync import AsyncToSync, SyncToAsync, sync_to_async
@@ -20,8 +20,6 @@ from leaseforge.client.django_aliases import default_options
 from leaseforge.client.pending_jobs import PendingIndex, PendingJob, has_failed_transaction, is_pending, store_pending
 from leaseforge.model.errors import LeaseforgeError
 from leaseforge.tasks.django_connections import find_open_transaction, has_database
-
-T = TypeVar("T")
 
 _indexes: WeakKeyDictionary[Any, PendingIndex] = WeakKeyDictionary()
 _orders: WeakKeyDictionary[Any, CommitOrder] = WeakKeyDictionary()
@@ -79,7 +77,7 @@ def find_transaction(options: Mapping[str, Any] | None = None, *, waits_by_defau
     return Transaction(connection, needs_capture=_is_in_test_case(connection)) if option else None
 
 
-async def try_in_orm_thread(function: Callable[[], T]) -> T | None:
+async def try_in_orm_thread[T](function: Callable[[], T]) -> T | None:
     """Calls a function in the only thread that can have a transaction. Returns None if that thread is out of reach."""
     has_started = False
 
@@ -107,7 +105,7 @@ def _can_wait_for_orm_thread() -> bool:
 
 
 def _is_in_test_case(connection: Any) -> bool:
-    return any(block._from_testcase for block in getattr(connection, "atomic_blocks", ()))  # since Django 4.1
+    return any(block._from_testcase for block in connection.atomic_blocks)
 
 
 def _has_own_savepoint(connection: Any) -> bool:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 from datetime import datetime
-from typing import Any, Self, TypeVar, Unpack, overload
+from typing import Any, Self, Unpack, overload
 from uuid import UUID
 
 from leaseforge.client import bulk, plans, results
@@ -33,9 +33,6 @@ from leaseforge.store.call import Call, Plan
 from leaseforge.store.sync_store import connect_sync
 from leaseforge.tasks.definition import Task, build_job
 
-In = TypeVar("In")
-Out = TypeVar("Out")
-
 
 @convert_arguments
 class Client:
@@ -63,18 +60,18 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def run(self, work: Call[Out] | Plan[Out]) -> Out:
+    def run[Out](self, work: Call[Out] | Plan[Out]) -> Out:
         """Runs a call or a plan of the engine."""
         return self.store.run(work)
 
     # Enqueueing
 
     @overload
-    def enqueue(self, task: Task[In, Out], payload: In, /, **options: Unpack[JobOptions]) -> JobRef[Out]: ...
+    def enqueue[In, Out](self, task: Task[In, Out], payload: In, /, **options: Unpack[JobOptions]) -> JobRef[Out]: ...
     @overload
-    def enqueue(self, task: Task[None, Out], /, **options: Unpack[JobOptions]) -> JobRef[Out]: ...
+    def enqueue[Out](self, task: Task[None, Out], /, **options: Unpack[JobOptions]) -> JobRef[Out]: ...
     @overload
-    def enqueue(self, job: NewJob[Out], /) -> JobRef[Out]: ...
+    def enqueue[Out](self, job: NewJob[Out], /) -> JobRef[Out]: ...
     @overload
     def enqueue(self, task: str, payload: object = None, /, **options: Unpack[JobOptions]) -> JobRef[Any]: ...
     def enqueue(
@@ -96,7 +93,7 @@ class Client:
             check_order(job)
         return plans.job_ref(job, self.store.run(enqueue_job(job)))
 
-    def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:
+    def enqueue_many[Out](self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:
         """Enqueues jobs made with `task.job(...)` and returns them in the same order.
 
         Stores up to 1,000 jobs at a time. After StoreFull, pass the same job objects to this client within ten minutes.
@@ -105,7 +102,7 @@ class Client:
         """
         return self.run(plans.enqueue_many(jobs, self._acknowledged))
 
-    def batch(
+    def batch[Out](
         self,
         jobs: Iterable[NewJob[Any]],
         /,
@@ -131,9 +128,9 @@ class Client:
     # Results
 
     @overload
-    def result(self, job: JobRef[Out], /, *, timeout: Seconds | None = None) -> Out: ...
+    def result[Out](self, job: JobRef[Out], /, *, timeout: Seconds | None = None) -> Out: ...
     @overload
-    def result(self, job: str | UUID, task: Task[Any, Out], /, *, timeout: Seconds | None = None) -> Out: ...
+    def result[Out](self, job: str | UUID, task: Task[Any, Out], /, *, timeout: Seconds | None = None) -> Out: ...
     @overload
     def result(self, job: str | UUID, /, *, timeout: Seconds | None = None) -> Any: ...
     def result(self, job: JobOrId, task: Task[Any, Any] | None = None, /, *, timeout: Seconds | None = None) -> Any:

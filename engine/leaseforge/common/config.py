@@ -13,7 +13,7 @@ import dataclasses
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, dataclass, field
 from pathlib import Path
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from leaseforge.common.errors import BadInput, FieldProblem, SettingsError
 from leaseforge.common.redis_url import Secret, parse_redis_url
@@ -21,7 +21,6 @@ from leaseforge.common.sockets import find_all_interfaces
 from leaseforge.common.times import parse_duration
 from leaseforge.common.typed_text import decode_text, unquote
 
-S = TypeVar("S")
 EagerMode = bool | Literal["raise"]
 MAX_FILE_BYTES = 1024 * 1024
 _TRUE = frozenset({"1", "true", "yes", "on"})
@@ -57,7 +56,7 @@ def setting(
     return field(default=default, repr=not secret, metadata={"setting": Setting(env, parse, help, secret, verbatim)})
 
 
-def settings_group(cls: type[S], *, default: S) -> S:
+def settings_group[S](cls: type[S], *, default: S) -> S:
     """Declares a dataclass field that holds another settings class."""
     declared: S = field(default=default, metadata={"group": cls})
     return declared
@@ -68,7 +67,7 @@ def declared_settings(cls: type[Any]) -> dict[str, Setting]:
     return {f.name: f.metadata["setting"] for f in dataclasses.fields(cls) if "setting" in f.metadata}
 
 
-def read_settings(cls: type[S], environ: Mapping[str, str]) -> S:
+def read_settings[S](cls: type[S], environ: Mapping[str, str]) -> S:
     """Reads a settings class from the environment. Raises SettingsError with all invalid variables."""
     problems: list[FieldProblem] = []
     values: dict[str, Any] = {}

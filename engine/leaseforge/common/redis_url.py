@@ -113,7 +113,7 @@ def mask_path(path: str) -> str:
 def _with_tls_defaults(options: Mapping[str, str | bool]) -> dict[str, Any]:
     defaults: dict[str, Any] = {"ssl": True, "ssl_check_hostname": True}
     if "ssl_ca_certs" in options:
-        # From Python 3.13 on, this flag refuses private authorities that lack optional extensions, as Memorystore's do.
+        # This flag refuses private authorities that lack optional extensions, as Memorystore's do.
         defaults["ssl_exclude_verify_flags"] = [ssl.VERIFY_X509_STRICT]
     return {**defaults, **options}
 

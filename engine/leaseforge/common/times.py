@@ -67,7 +67,7 @@ def parse_local_time(text: str, zone: tzinfo | None, *, field: str = "time") -> 
     """
     try:
         return _read_time(" ".join(trim(text).translate(DASHES).upper().split()), zone).astimezone(UTC)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         raise BadInput([FieldProblem(field, "must be a date and time, such as 2030-01-31 06:00")]) from None
 
 

@@ -4,8 +4,7 @@ import ssl
 
 
 def create_tls_context() -> ssl.SSLContext:
-    """Returns Python's default context, which then accepts the same authorities on every Python."""
+    """Returns Python's default context, which then also accepts private authorities without optional extensions."""
     context = ssl.create_default_context()
-    # From Python 3.13 on, this flag refuses private authorities that lack optional extensions.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context

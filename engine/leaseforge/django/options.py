@@ -1,11 +1,9 @@
 """Gives a Django task the options of `leaseforge.task`."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from leaseforge.tasks.errors import TaskError
-
-T = TypeVar("T")
 
 _ATTRIBUTE = "leaseforge_options"
 _SET_BY_DJANGO = {
@@ -16,7 +14,7 @@ _SET_BY_DJANGO = {
 }
 
 
-def task_options(**options: Any) -> Callable[[T], T]:
+def task_options[T](**options: Any) -> Callable[[T], T]:
     """Adds options such as `retry_on`, `isolate`, `schedule` or `key`. Write it above or below Django's `@task`.
 
     They take precedence over the OPTIONS of the backend. Other backends, such as those for tests, ignore them.

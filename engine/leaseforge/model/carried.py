@@ -76,7 +76,7 @@ def read_context(context: str | None) -> dict[str, Any]:
     """Returns the values of a job. A damaged context has none."""
     try:
         values = json.loads(context) if context else {}
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return values if isinstance(values, dict) else {}
 

@@ -47,7 +47,7 @@ def format_time(name: str, time: datetime | int) -> str:
     try:
         since_1970 = time * _MILLISECOND if isinstance(time, int) else time - limits.EARLIEST
         text = (limits.EARLIEST + since_1970).isoformat(timespec="milliseconds")
-    except (OverflowError, TypeError):
+    except OverflowError, TypeError:
         raise BadInput([FieldProblem(name, "must be a time with a time zone, before the year 10000")]) from None
     return text.removesuffix("+00:00").removesuffix(".000") + "Z"
 
@@ -72,7 +72,7 @@ def add_offsets(text: str, now: datetime) -> str:
                     first = _local_bounds(start, zone, day - _DAY)[0]
                 else:
                     last = _local_bounds(end, zone, day + _DAY)[1]
-    except (BadInput, OverflowError):
+    except BadInput, OverflowError:
         return text
     return f"{first}..{last}" if dots or first != last else first
 

@@ -110,7 +110,7 @@ def _problems(when: Schedule) -> Iterator[FieldProblem]:
         yield FieldProblem("jitter", "must be from 0 seconds to 1 day")
     try:
         _zone(when.timezone)
-    except (KeyError, ValueError, TypeError, OSError):
+    except KeyError, ValueError, TypeError, OSError:
         yield FieldProblem("timezone", "must be a time zone that this system knows, such as Europe/Berlin")
     for field, choices in (("overlap", get_args(Overlap)), ("missed", get_args(Missed))):
         if getattr(when, field) not in choices:

@@ -50,7 +50,7 @@ class Computed(msgspec.Struct, frozen=True, omit_defaults=True):
                 return msgspec.json.decode(raw, type=_FIELD_TYPES[self.kind], strict=self.kind != "lax_int")
             except LookupError:
                 continue
-            except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+            except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
                 return None
         return self.default
 

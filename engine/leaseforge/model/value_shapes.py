@@ -122,7 +122,7 @@ def read_shape(text: str) -> Any:
     try:
         annotation = _read(ast.parse(text, mode="eval").body)
         msgspec.json.Decoder(annotation)
-    except (SyntaxError, TypeError, ValueError, RecursionError):
+    except SyntaxError, TypeError, ValueError, RecursionError:
         return Any
     return annotation
 

@@ -252,7 +252,7 @@ def _as_json(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> str
         line = msgspec.json.format(msgspec.json.encode(event), indent=0).decode()
         if line.isascii() and "\x7f" not in line:
             return line
-    except (TypeError, UnicodeEncodeError):  # a subclass of str or float, or half a surrogate pair
+    except TypeError, UnicodeEncodeError:  # a subclass of str or float, or half a surrogate pair
         pass
     # Several times slower than msgspec, but it escapes everything.
     return json.dumps(event, default=msgspec.to_builtins)
@@ -281,7 +281,7 @@ class _LibraryHandler(logging.Handler):
 
     def handle(self, record: logging.LogRecord) -> bool:
         """Applies the filters and logs the record. It takes no lock, because the output keeps lines apart."""
-        kept: object = self.filter(record)  # from Python 3.12 on, a filter can return another record
+        kept = self.filter(record)  # a filter can return another record
         if kept:
             self.emit(kept if isinstance(kept, logging.LogRecord) else record)
         return bool(kept)

@@ -121,8 +121,9 @@ def _create_client(classes: ClientClasses, address: RedisUrl, timeout_s: float |
 
 def _is_silent(host: str, port: int, options: dict[str, Any]) -> bool:
     """Returns whether a server does not answer in time. Other errors are left to the client, which reports them."""
+    impatient: dict[str, Any] = options | _DISCOVERY_TIMEOUTS
     try:
-        with redis.Redis(host, port, **options | _DISCOVERY_TIMEOUTS) as client:
+        with redis.Redis(host, port, **impatient) as client:
             client.ping()
     except CLIENT_ERRORS as error:
         return isinstance(error, redis.TimeoutError)
@@ -170,7 +171,7 @@ class _PackedInC:
     def pack_command(self, *args: Any) -> list[bytes]:
         name, *rest = args
         if isinstance(name, str) and " " in name:  # redis-py sends some commands as one string, such as CLIENT SETINFO
-            return [hiredis.pack_command((*name.split(), *rest))]
+            args = (*name.split(), *rest)
         return [hiredis.pack_command(args)]
 
 
@@ -185,10 +186,7 @@ class _CheckedSend:
 
 
 class _QuickReply:
-    """Mixin for asyncio connections. Each timeout doubles the next one, because the server may just be slow.
-
-    On Python 3.11, `socket_timeout` would lose a cancellation during a send.
-    """
+    """Mixin for asyncio connections. Each timeout doubles the next one, because the server may just be slow."""
 
     _patience_s = _DISCOVERY_TIMEOUT_S
 

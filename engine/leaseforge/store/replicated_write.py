@@ -51,7 +51,7 @@ class _Miss(NamedTuple):
     info: ReplicationInfo
 
 
-_Steps = Generator[_Step, list[Any], None]
+_Steps = Generator[_Step, list[Any]]
 
 
 class ReplicatedWrite:

@@ -108,7 +108,7 @@ _CERTIFICATE_ADVICE = {
     "has expired": "Its certificate has expired. Renew it, and check the clock of this machine",
     **dict.fromkeys(
         ("key identifier", "key usage", "not marked critical"),
-        "Its certificate lacks extensions that Python 3.13 demands. Add ca_certs=FILE with the provider's certificate "
+        "Its certificate lacks extensions that Python demands. Add ca_certs=FILE with the provider's certificate "
         "authority to the URL, and use redis-py 7 or newer",
     ),
     "certificate verify failed": "Its certificate is not trusted. Add ca_certs=FILE with the provider's certificate "

@@ -5,7 +5,7 @@ Before 8.2 it ends at the first Sentinel that refuses the command.
 """
 
 import asyncio
-from typing import Any, cast
+from typing import Any
 
 import redis.asyncio.sentinel
 import redis.sentinel
@@ -23,7 +23,7 @@ class AsyncSentinels(redis.asyncio.sentinel.Sentinel):
         search = _Search(self, service_name)
         for sentinel in self.sentinels:
             try:
-                if primary := search.read_reply(sentinel, await _ask(sentinel)):
+                if primary := search.read_reply(sentinel, await sentinel.sentinel_masters()):
                     return primary
             except CLIENT_ERRORS as error:
                 search.skip(sentinel, describe_reason(error))
@@ -33,21 +33,6 @@ class AsyncSentinels(redis.asyncio.sentinel.Sentinel):
                     search.skip(sentinel, "cancelled")
                 raise
         raise redis.asyncio.sentinel.MasterNotFoundError(search.describe())
-
-
-async def _ask(sentinel: Any) -> Any:
-    """Returns the reply of SENTINEL MASTERS.
-
-    On Python 3.11 a Sentinel's client loses a cancellation that arrives while it sends, such as the caller's timeout.
-    The call could then hang on a primary that does not answer. With an older redis-py it would also block the pool.
-    """
-    task = cast("asyncio.Task[Any]", asyncio.current_task())
-    cancellations = task.cancelling()
-    try:
-        return await sentinel.sentinel_masters()
-    finally:
-        if task.cancelling() > cancellations:
-            raise asyncio.CancelledError
 
 
 class SyncSentinels(redis.sentinel.Sentinel):

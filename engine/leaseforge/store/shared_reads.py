@@ -7,15 +7,12 @@ share the next read.
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterable
 from contextvars import Context
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from leaseforge.model.errors import StoreUnavailable
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
-
-class SharedReads(Generic[K, V]):
+class SharedReads[K: Hashable, V]:
     """Calls `read` for a key at most once at a time.
 
     `is_alone` returns whether the process handles only one request. Then the read starts at once. Otherwise all

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from contextvars import Context
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from leaseforge.model.keys import waiter_channel
 from leaseforge.store.connections import Client, with_sentinels
@@ -29,18 +29,16 @@ REFUSED_S = 60.0
 """Time until the next try if the Redis user may not subscribe."""
 _CALLS_AT_ONCE = 8
 
-E = TypeVar("E", threading.Event, asyncio.Event)
-
 
 @dataclass(eq=False, slots=True)
-class Waiter(Generic[E]):
+class Waiter[E: (threading.Event, asyncio.Event)]:
     """One caller that waits for a notification."""
 
     wakeup: E
     is_notified: bool = False
 
 
-class _Subscription(Generic[E]):
+class _Subscription[E: (threading.Event, asyncio.Event)]:
     """The waiters of a store. `subscriber` is the id by which scripts reach them, or empty while they cannot."""
 
     def __init__(self, new_event: Callable[[], E]) -> None:

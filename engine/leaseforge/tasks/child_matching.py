@@ -92,7 +92,7 @@ def digest_module(name: str) -> str:
     """Identifies the source of a module."""
     try:
         source = inspect.getsource(sys.modules[name])
-    except (KeyError, OSError, TypeError):
+    except KeyError, OSError, TypeError:
         source = ""
     return sha256(source.encode(errors="replace")).hexdigest()[:16]
 

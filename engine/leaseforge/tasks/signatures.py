@@ -2,8 +2,8 @@
 
 import inspect
 import re
-import sys
 import typing
+from annotationlib import Format
 from collections.abc import Callable
 from functools import partial
 from types import SimpleNamespace, UnionType
@@ -31,14 +31,10 @@ def read_signature(function: Callable[..., Any]) -> inspect.Signature:
 def lenient_signature(function: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
     """`inspect.signature` that never fails for an annotation. Pass its annotations to `resolve_annotation`."""
     read = partial(inspect.signature, function, follow_wrapped=follow_wrapped)
-    if sys.version_info >= (3, 14):  # it evaluates annotations now, and a name may not exist yet
-        from annotationlib import Format
-
-        try:
-            return read(annotation_format=Format.FORWARDREF)
-        except Exception:  # an annotation can be any expression
-            return read(annotation_format=Format.STRING)
-    return read()
+    try:
+        return read(annotation_format=Format.FORWARDREF)  # a name may not exist yet
+    except Exception:  # an annotation can be any expression
+        return read(annotation_format=Format.STRING)
 
 
 def is_decorated(function: Callable[..., Any]) -> bool:
@@ -117,6 +113,6 @@ def resolve_return_annotation(function: Callable[..., Any]) -> Any:
     """Returns the function's return type, or MISSING. The annotations of its parameters may be unknown."""
     try:
         annotation = getattr(function, "__annotations__", {}).get("return", MISSING)  # much faster than a signature
-    except Exception:  # Python 3.14 evaluates all annotations here
+    except Exception:  # Python evaluates all annotations here
         annotation = lenient_signature(function).return_annotation
     return annotation if isinstance(annotation, type) else resolve_annotation(function, annotation)

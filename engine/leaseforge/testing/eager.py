@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from contextvars import Context, copy_context
 from functools import cached_property
-from typing import Any, TypeVar, Unpack
+from typing import Any, Unpack
 
 from leaseforge.client import Client, plans, results
 from leaseforge.client.acknowledged import AcknowledgedJobs
@@ -22,8 +22,6 @@ from leaseforge.store.sync_store import SyncStore
 from leaseforge.tasks.definition import AnyTask, build_job
 from leaseforge.tasks.django_connections import pass_on_shared_connections, share_async_connections, share_connections
 from leaseforge.testing.eager_jobs import EagerAttempt, EagerJob, check_unique_key
-
-Out = TypeVar("Out")
 
 MAX_KEPT_JOBS = 10_000
 MAX_KEPT_TRACEBACKS = 10
@@ -68,7 +66,7 @@ class EagerClient(Client):
                     self._create_variables(attempt).run(attempt.call)
         return job.finish(raises=self._raises)
 
-    async def aenqueue(self, new_job: NewJob[Out], /) -> JobRef[Out]:
+    async def aenqueue[Out](self, new_job: NewJob[Out], /) -> JobRef[Out]:
         """`enqueue` for asyncio. An `async def` task runs on this event loop, a `def` task in a thread."""
         job = _start(new_job)
         for attempt in job.attempts():
@@ -95,7 +93,7 @@ class EagerClient(Client):
                 variables.run(tracing.enter_span, *span)
         return variables
 
-    def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:
+    def enqueue_many[Out](self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:
         """Runs the jobs one after the other."""
         return [self.enqueue(job) for job in list(jobs)]
 

@@ -1,7 +1,6 @@
 """Annotations that are unknown, unsupported or too narrow, and arguments that a decorator supplies."""
 
 import functools
-import sys
 from collections.abc import Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -289,7 +288,6 @@ def test_decorated_task_still_needs_its_typed_arguments():
         Registry([task(schedule=Schedule("0 3 * * *"))(rename)])
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="annotations are evaluated late since Python 3.14")
 def test_annotations_without_quotes_may_name_later_and_missing_types():
     source = """
 @asynccontextmanager

@@ -364,7 +364,7 @@ class Unprintable(Exception):
     [
         (Mock(), BadInput, r"'charge' needs a value that can be written as JSON \(Mock is not supported"),
         (Mock(spec=datetime), BadInput, "Mock is not supported"),
-        (ENDLESS, BadInput, "recursion|Stack overflow"),  # Python 3.14 says the latter
+        (ENDLESS, BadInput, "recursion|Stack overflow"),
         ("\ud800", BadInput, "surrogates"),
         (Unprintable(), LookupError, "no text"),
     ],

@@ -35,7 +35,7 @@ class Point(NamedTuple):
 
 
 @dataclass
-class Box(Generic[T]):
+class Box(Generic[T]):  # noqa: UP046
     content: T
 
 

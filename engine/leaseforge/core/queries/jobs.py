@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 from leaseforge.core.queries.find_queues import find_queues_with
 from leaseforge.model import limits
@@ -13,14 +13,12 @@ from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import check_queue_name, is_job_id
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
-T = TypeVar("T")
-
 WHOLE_JOBS_AT_ONCE = 8
 _SMALL_JOB_BYTES = limits.MAX_READ_BYTES // WHOLE_JOBS_AT_ONCE
 
 
 @dataclass(frozen=True, slots=True)
-class Page(Generic[T]):
+class Page[T]:
     """One page of a list. `total` is the length of the whole list at the same time."""
 
     items: tuple[T, ...]

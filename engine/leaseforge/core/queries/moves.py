@@ -2,19 +2,17 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from leaseforge.core.queries.find_queues import find_queues_with
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.validation import is_job_id
 from leaseforge.store.call import Call, Pause, Pipeline, Plan, script_call
 
-T = TypeVar("T")
 ARRIVAL_TIMEOUT_S = 10.0
 ARRIVAL_PAUSE_S = 0.25
 
 
-def follow_job(
+def follow_job[T](
     plan: Callable[..., Plan[T]], job_id: str, queue: str | None, timeout_s: float = ARRIVAL_TIMEOUT_S
 ) -> Plan[T]:
     """Runs `plan(job_id, queue=queue)`, and again in the job's new queue if it was moved.

@@ -1,7 +1,6 @@
 """Converts bulk operations to the fields of their Redis hash, and back."""
 
 from contextlib import suppress
-from typing import TypeVar
 
 import msgspec
 
@@ -22,7 +21,6 @@ from leaseforge.model.decoding import Fields, datetime_or_none, int_or_zero
 from leaseforge.model.errors import BadInput
 from leaseforge.model.query import parse_stored_query
 
-T = TypeVar("T")
 _NUMBERS = {"total": "total"} | COUNT_FIELDS
 _BY_REASON = ("failed", "changed_by_reason")
 
@@ -82,7 +80,7 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
         )
         state = BulkState(fields["state"])
         history_search = HistorySearch(fields.get("history_search", ""))
-    except (BadInput, KeyError, ValueError, msgspec.MsgspecError):
+    except BadInput, KeyError, ValueError, msgspec.MsgspecError:
         return None
     problem = order.query.problem and f"its query is no longer valid: {order.query.problem}"
     numbers = {name: int_or_zero(fields.get(field)) for name, field in _NUMBERS.items()}
@@ -120,7 +118,7 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
     )
 
 
-def _decoded(text: str | None, kind: type[T], default: T) -> T:
+def _decoded[T](text: str | None, kind: type[T], default: T) -> T:
     with suppress(msgspec.MsgspecError, UnicodeDecodeError):
         return msgspec.json.decode(text, type=kind) if text else default
     return default

@@ -258,7 +258,7 @@ def _read_record(job_id: str, row: Sequence[Any]) -> JobRecord | None:
 def _unpack_fields(packed: bytes) -> dict[str, bytes]:
     try:
         texts = _decode_texts(packed)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except msgspec.MsgspecError, UnicodeDecodeError:
         # A small payload, a step or a damaged field may hold any bytes.
         flat = [_without_length(bytes(value)) for value in _decode_raw(packed)]
         return {name.decode(errors="replace"): value for name, value in zip(flat[::2], flat[1::2], strict=True)}

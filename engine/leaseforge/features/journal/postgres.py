@@ -72,7 +72,7 @@ async def _open(dsn: str | None = None, **defaults: Any) -> Connection:
         )
     except _ERRORS:
         raise
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         # The texts of these errors can contain a part of the password.
         raise JournalUnavailable(f"The address of Postgres is invalid: {URL_HELP}") from None
     return connection

@@ -108,7 +108,7 @@ async def sync_setting(
     return await store.run(journal_state()), cursors
 
 
-async def compare_queue(store: Store, connection: Connection, queue: str) -> AsyncGenerator[int, None]:
+async def compare_queue(store: Store, connection: Connection, queue: str) -> AsyncGenerator[int]:
     """Compares all unfinished jobs of a queue in Redis and Postgres, and corrects both.
 
     Yields the number of restored jobs after each page. Raises JournalUnavailable if more changes are lost meanwhile.
@@ -137,7 +137,7 @@ async def compare_queue(store: Store, connection: Connection, queue: str) -> Asy
         cursor.coverage = Coverage.COMPLETE
 
 
-async def compare_dead_jobs(store: Store, connection: Connection, queue: str) -> AsyncGenerator[int, None]:
+async def compare_dead_jobs(store: Store, connection: Connection, queue: str) -> AsyncGenerator[int]:
     """Does the same for the dead jobs, if the queue has had a gap. Call it after `compare_queue` of all queues.
 
     Dead jobs can wait, so they must not delay the others or take their memory.

@@ -132,11 +132,11 @@ def _find_blocked_schedules(queues: Sequence[QueueInfo]) -> Plan[list[BlockedSch
     paused_keys = {(queue.name, paused.key) for queue in queues for paused in queue.paused_keys}
     names = [queue.name for queue in queues if not queue.paused and any(queue.counts[state] for state in _UNFINISHED)]
     replies = yield from read_each(names, blocked_schedules_call, lambda *_: [])
-    rows = [(queue, *row) for queue, reply in zip(names, replies, strict=True) for row in reply]
-    jobs = yield from Pipeline([job_call(queue, job_id, content=False) for queue, _, job_id, *_ in rows])
+    rows = [(queue, row) for queue, reply in zip(names, replies, strict=True) for row in reply]
+    jobs = yield from Pipeline([job_call(queue, job_id, content=False) for queue, (_, job_id, *_) in rows])
     return [
         BlockedSchedule(name, job, runs, since, overlap)
-        for (_, name, _, runs, since, overlap), job in zip(rows, jobs, strict=True)
+        for (_, (name, _, runs, since, overlap)), job in zip(rows, jobs, strict=True)
         if job and not ((overlap == "queue" or job.waits_for == "key") and (job.queue, job.key) in paused_keys)
     ]
 

@@ -203,7 +203,7 @@ def _parse_cursor(cursor: str) -> tuple[int, int, tuple[float, bytes] | None]:
     try:
         source, section = int(parts[0]), int(parts[1])
         after = (float(parts[2]), bytes.fromhex(parts[3])) if len(parts) > 2 else None
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         raise _bad_cursor() from None
     if len(parts) > 4 or source < 0 or not 0 <= section <= _LAST_SECTION or (after and isnan(after[0])):
         raise _bad_cursor()

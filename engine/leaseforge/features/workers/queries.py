@@ -64,11 +64,11 @@ def _worker_call(worker_id: str) -> Call[WorkerInfo | None]:
 def _worker(now: int, worker_id: bytes, seen: bytes, report: bytes | None) -> WorkerInfo | None:
     try:
         decoded = msgspec.msgpack.decode(report or b"", type=WorkerReport)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except msgspec.MsgspecError, UnicodeDecodeError:
         return None
     last_seen_ms = int(float(seen))
     state = WorkerState.LOST if now - last_seen_ms > decoded.ttl_ms else decoded.state
-    fields = asdict(decoded) | {"id": worker_id.decode("utf-8", "replace"), "state": state}
+    fields: dict[str, Any] = asdict(decoded) | {"id": worker_id.decode("utf-8", "replace"), "state": state}
     return WorkerInfo(**fields, last_seen_at=datetime_or_epoch(last_seen_ms))
 
 

@@ -58,7 +58,7 @@ class Crowd:
                 self.replayed_by_hand += 1
             else:
                 self.line.run(delete_job(job_id))
-        except (InvalidTransition, JobNotFound, UniqueKeyTaken):
+        except InvalidTransition, JobNotFound, UniqueKeyTaken:
             pass  # somebody was faster: that is the point
 
     def ask(self) -> None:

@@ -6,7 +6,6 @@ import sys
 import uuid
 from pathlib import Path
 
-import django
 import psycopg
 import pytest
 
@@ -183,16 +182,27 @@ def test_sixteen_slots_share_a_pool_of_four(manage, client, database):
     assert run_all(client, *in_worker * 20) == [1] * 100
 
 
-@pytest.mark.skipif(django.VERSION >= (6, 0), reason="Django has its own tasks framework")
-def test_own_tasks_load_beside_an_old_django_tasks(processes, tmp_path):
+@pytest.mark.parametrize(
+    "more_files",
+    [
+        {
+            "django_tasks/__init__.py": "",
+            "django_tasks-0.7.0.dist-info/METADATA": "Name: django-tasks\nVersion: 0.7.0\n",
+        },
+        {
+            "shop/tasks.py": "lazy from shop.mail import send",
+            "shop/mail.py": "from leaseforge import task\n@task\ndef send(): ...",
+        },
+    ],
+    ids=["beside an old django-tasks", "imported lazily"],
+)
+def test_own_tasks_load(processes, tmp_path, more_files):
     files = {
-        "django_tasks/__init__.py": "",
-        "django_tasks-0.7.0.dist-info/METADATA": "Name: django-tasks\nVersion: 0.7.0\n",
         "site_settings.py": "INSTALLED_APPS = ['leaseforge.django', 'shop']",
         "shop/__init__.py": "",
         "shop/tasks.py": "from leaseforge import task\nclass Mail:\n @staticmethod\n @task\n def send(): ...",
     }
-    for name, text in files.items():
+    for name, text in (files | more_files).items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text)
     code = "from leaseforge_worker.loader import load_tasks; print(load_tasks(['leaseforge.django.project']).names())"

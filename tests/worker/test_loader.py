@@ -41,6 +41,27 @@ def test_a_modules_tasks_are_found(write: Write, tmp_path: Path) -> None:
     assert load_tasks(["author_good"], folder=tmp_path).names() == ("b.two", "send")
 
 
+def test_lazy_imports_hide_neither_tasks_nor_the_app(write, tmp_path):
+    write("author_mail.py", GOOD)
+    write("author_app.py", "from leaseforge import App\napp = App()\n")
+    write(
+        "author_lazy.py",
+        "lazy import not_installed\nlazy from author_app import app\nlazy from author_mail import send\n",
+    )
+
+    registry = load_tasks(["author_lazy"], folder=tmp_path)
+
+    assert (registry.names(), registry.app) == (("send",), sys.modules["author_app"].app)
+
+
+def test_a_lazy_import_of_a_broken_module_stops_the_start(write, tmp_path):
+    write("author_app.py", "import not_installed\n")
+    write("author_lazy.py", GOOD + "lazy from author_app import app\n")
+
+    with pytest.raises(LoadError, match="needs 'not_installed'"):
+        load_tasks(["author_lazy"], folder=tmp_path)
+
+
 def test_one_task_or_a_list_may_be_named(write: Write, tmp_path: Path) -> None:
     write("author_named.py", GOOD + "some = [two]\n")
 

@@ -69,7 +69,7 @@ def to_json(value: Any, types: list[list[Any]], path: tuple[Any, ...] = ()) -> A
     """Returns a value with JSON types only, and adds those that became text to `types`. Raises EncodeError."""
     if type(value) in PLAIN_TYPES:
         return value
-    if isinstance(value, dict):
+    if isinstance(value, dict | frozendict):
         items = ((key if type(key) is str else _to_key(key), item) for key, item in value.items())
         return {key: item if type(item) in PLAIN_TYPES else to_json(item, types, (*path, key)) for key, item in items}
     if (isinstance(value, float) and math.isfinite(value)) or isinstance(value, str | int):

@@ -129,7 +129,9 @@ _QUOTED = r"[bru]{0,2}+(?:\"(?:[^\"\\\n]|\\.)*+\"?+|'(?:[^'\\\n]|\\.)*+'?+|(?<!\
 _NESTED = r"[\[{(](?:[^][{}()\n]|[\[{(][^][{}()\n]*+[\]})])*+[\]})]?+"
 _QUOTED_VALUE = re.compile(_QUOTED, re.IGNORECASE)
 _VALUE = re.compile(rf"{re.escape(MASK)}|{_QUOTED}|(?:{_NESTED}|[^\s,;&])++", re.IGNORECASE)
-_CONTAINER_START = re.compile(rf"(?!{re.escape(MASK)})[\[{{]")
+_CONTAINER_START = re.compile(rf"(?!{re.escape(MASK)})(?:frozendict\()?[\[{{]")
+_INTERPOLATION = re.compile(rf"(?<=Interpolation\(){_QUOTED}")
+"""A value in the text of a t-string. It stands apart from its name, so each one counts as a secret."""
 _REST_OF_VALUE = re.compile(rf"(?:{_NESTED}|[^\s,;&])++")
 _STRING_OR_BRACKET = re.compile(rf"{_QUOTED}|(?P<open>[\[{{(])|(?P<close>[\]}})])")
 _HEADERS = ("authorization", "cookie")
@@ -165,6 +167,8 @@ def redacted_text(text: str) -> str:
     """Returns the text with passwords, tokens, private keys and card numbers masked."""
     if _ID.fullmatch(text):
         return text
+    if "Interpolation(" in text:
+        text = _INTERPOLATION.sub(MASK, text)
     if "://" in text:
         scheme, *addresses = text.split("://")
         text = "://".join([scheme, *map(_without_login, addresses)])
@@ -276,8 +280,8 @@ def _without_named(text: str, *, is_source: bool = False) -> str:
         elif sign[1] == ":" and not before.endswith(("'", '"')):
             pattern = _choose_pattern_in_prose(name.lower(), text, start)
         end = None
-        if pattern is _VALUE and is_balanced and _CONTAINER_START.match(text, start):
-            end = _find_container_end(text, start)
+        if pattern is _VALUE and is_balanced and (container := _CONTAINER_START.match(text, start)):
+            end = _find_container_end(text, container.end() - 1)
             # Reading to the end of the text for each open bracket would take quadratic time.
             is_balanced = end is not None
         if end is None and pattern and (value := pattern.match(text, start)) and is_secret(name, _read(value[0])):

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import is_dataclass
 from functools import cached_property
 from types import NoneType, UnionType
-from typing import Annotated, Any, Final, NotRequired, Required, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Final, NotRequired, Required, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
 
@@ -91,7 +91,7 @@ def _identity(annotation: Any) -> Hashable:
 def _members(annotation: Any) -> list[Any]:
     """Returns the types of a union, or the one type, without aliases and wrappers."""
     origin = get_origin(annotation)
-    if origin in (Union, UnionType):
+    if origin is UnionType:
         return [member for argument in get_args(annotation) for member in _members(argument)]
     if origin in _WRAPPERS:
         return _members(get_args(annotation)[0])

@@ -101,9 +101,11 @@ def resolve_annotation(function: Callable[..., Any], annotation: Any) -> Any:
 
 def without_continue(annotation: Any) -> Any:
     """Returns the type of a task's result: that of its last part."""
+    if isinstance(annotation, typing.TypeAliasType) and Continue in typing.get_args(annotation.__value__):
+        annotation = annotation.__value__
     if annotation is Continue:
         return None
-    if typing.get_origin(annotation) not in (typing.Union, UnionType):
+    if typing.get_origin(annotation) is not UnionType:
         return annotation
     members = tuple(member for member in typing.get_args(annotation) if member is not Continue)
     return typing.Union[members]  # noqa: UP007

@@ -52,8 +52,9 @@ ALLOWED = {
     "engine/leaseforge/tasks/definition.py: _has_constant_key",
     "worker/leaseforge_worker/program.py: _run",
     # Only compared with the names of frames. test_waiting_loops.py notices a change on each Python.
-    "worker/leaseforge_worker/runtime/safe_interrupts.py: Popen._communicate",
     "worker/leaseforge_worker/runtime/safe_interrupts.py: Popen._wait",
+    "worker/leaseforge_worker/runtime/safe_interrupts.py: Popen._wait_kqueue",
+    "worker/leaseforge_worker/runtime/safe_interrupts.py: Popen._wait_pidfd",
 }
 
 

@@ -1,5 +1,6 @@
 """Loops of the standard library in which a task can stop. They have private names, so run this on each Python."""
 
+import ctypes
 import io
 import os
 import queue
@@ -14,6 +15,7 @@ from leaseforge.tasks.decorator import task
 from leaseforge_worker.runtime import safe_interrupts
 from tests.support.waiting import eventually
 
+PIDFD_OPEN = 434
 _library = {"__name__": "library", "lock": threading.Lock()}
 exec(compile("def locked(call):\n    with lock:\n        call()", "/venv/site-packages/library.py", "exec"), _library)
 
@@ -23,7 +25,7 @@ class Program:
 
     def __init__(self, folder):
         self._pid, self._end = folder / "pid", folder / "end"
-        script = 'echo $$ > "$0"; until [ -e "$1" ]; do echo line; sleep 0.01; done'
+        script = 'echo $$ > "$0"; until [ -e "$1" ]; do echo line; sleep 0.01; done; rm "$1"'
         self.command = ["sh", "-c", script, str(self._pid), str(self._end)]
 
     def has_started(self):
@@ -35,6 +37,10 @@ class Program:
         except ProcessLookupError:
             return False
         return True
+
+    def has_finished(self):
+        """After `end`, returns whether the program has run to its last line."""
+        return not self._end.exists()
 
     def end(self):
         self._end.touch()
@@ -77,19 +83,22 @@ async def test_waiting_for_a_program_is_interrupted_and_kills_it(running, progra
     assert "subprocess.py" in settlement.traceback
 
 
-async def test_waiting_is_interrupted_where_python_could_block_until_the_program_ends(running, program, monkeypatch):
-    """Some builds of Python lack `pidfd_open`, so a pipe that stays silent takes its place."""
-    silent, writer = os.pipe()
-    with os.fdopen(silent), os.fdopen(writer):
-        monkeypatch.setattr(os, "pidfd_open", lambda *_: os.dup(silent), raising=False)
-        monkeypatch.setattr(subprocess, "_CAN_USE_PIDFD_OPEN", True)
-        safe_interrupts.find_obstacle.cache_clear()
-        call = partial(subprocess.run, program.command, timeout=600)
-        end = await time_out(running, call, program.has_started, inside="_wait")
+@pytest.fixture
+def blocking_waits(monkeypatch):
+    """Gives `subprocess` the system call `pidfd_open`, which some builds of Python leave out."""
+    monkeypatch.setattr(os, "pidfd_open", partial(ctypes.CDLL(None).syscall, PIDFD_OPEN), raising=False)
+    monkeypatch.setattr(subprocess, "_CAN_USE_PIDFD_OPEN", True)
 
-        settlement = await end()
+
+@pytest.mark.linux
+@pytest.mark.parametrize("call", [subprocess.run, subprocess.call, subprocess.check_call])
+async def test_a_wait_that_blocks_is_interrupted_too(running, program, blocking_waits, call):
+    end = await time_out(running, lambda: call(program.command, timeout=600), program.has_started, inside="_wait_pidfd")
+
+    settlement = await end()
 
     assert (settlement.timed_out, settlement.abandoned, program.is_running()) == (True, False, False)
+    assert "subprocess.py" in settlement.traceback
 
 
 async def test_copying_a_stream_is_interrupted(running):
@@ -123,6 +132,8 @@ def bare_wait(command):
 
 @pytest.mark.parametrize("code", [under_the_lock_of_a_library, in_finally, bare_wait])
 async def test_other_waits_for_a_program_go_on_to_their_end(running, program, code, monkeypatch):
+    monkeypatch.setattr(subprocess, "_CAN_USE_PIDFD_OPEN", False)
+    monkeypatch.setattr(subprocess, "_CAN_USE_KQUEUE", False)
     checked, check = [], safe_interrupts._raise_if_safe
 
     def count_and_check(due, frame, offset):
@@ -140,3 +151,14 @@ async def test_other_waits_for_a_program_go_on_to_their_end(running, program, co
 
     assert (settlement.timed_out, "subprocess.py" in settlement.traceback) == (True, False)
     assert not _library["lock"].locked()
+
+
+@pytest.mark.linux
+@pytest.mark.parametrize("code", [under_the_lock_of_a_library, in_finally, bare_wait])
+async def test_other_waits_that_block_keep_their_program(running, program, blocking_waits, code):
+    end = await time_out(running, lambda: code(program.command), program.has_started, inside="_wait_pidfd")
+    program.end()
+
+    settlement = await end()
+
+    assert (settlement.timed_out, program.has_finished()) == (True, True)

@@ -1,7 +1,6 @@
 """Raises `Interrupted` in a thread at its next safe point. Nothing is watched until an interruption is due."""
 
 import os
-import subprocess
 import sys
 import threading
 import time
@@ -28,6 +27,8 @@ _WAITING_LOOPS = {
 
 A bare `Popen.wait` is not among them, because nothing would kill its program.
 """
+_BLOCKING_WAITS = (("subprocess", "Popen._wait_pidfd"), ("subprocess", "Popen._wait_kqueue"))
+"""A waiting loop calls them where the system allows. They return only when the program ends."""
 
 
 @dataclass
@@ -59,8 +60,6 @@ def find_obstacle() -> str:
     """Returns why this process cannot interrupt at safe points, or ''. With an obstacle, `request` raises nothing."""
     if not is_bytecode_known():
         return "the bytecode of this Python is unknown; upgrade Leaseforge"
-    # With these, `subprocess.run(timeout=...)` blocks in one call until its timeout. Without them it polls in a loop.
-    vars(subprocess).update(_CAN_USE_PIDFD_OPEN=False, _CAN_USE_KQUEUE=False)
     with _lock:
         return _install()
 
@@ -71,7 +70,9 @@ def request(thread_id: int, reason: str, task_module: str, root: FrameType | Non
         due = _due[thread_id] = _Due(reason, task_module, root)
         if not find_obstacle():
             _start_watching()
-            _watch_stack(due, thread_frames(thread_id))
+            frames = thread_frames(thread_id)
+            _watch_stack(due, frames)
+            _end_blocking_wait(due, frames)
 
 
 def withdraw(thread_id: int) -> bool:
@@ -88,8 +89,20 @@ def _watch_stack(due: _Due, frames: list[FrameType]) -> None:
             _watch(due, frame)
 
 
+def _end_blocking_wait(due: _Due, frames: list[FrameType]) -> None:
+    """Kills the program that the interruption would kill, so that its waiting loop reaches the next safe point."""
+    for frame, loop in pairwise(frames):
+        if _function_of(frame) in _BLOCKING_WAITS and _may_raise_at(due, loop, loop.f_lasti):
+            due.first_callback_at = time.monotonic() - _CALLBACK_PATIENCE_S  # the task must not go on without it
+            frame.f_locals["self"].kill()
+
+
+def _function_of(frame: FrameType) -> tuple[str, str]:
+    return str(frame.f_globals.get("__name__")), frame.f_code.co_qualname
+
+
 def _entry_functions(frame: FrameType) -> tuple[str, ...]:
-    return _WAITING_LOOPS.get((str(frame.f_globals.get("__name__")), frame.f_code.co_qualname), ())
+    return _WAITING_LOOPS.get(_function_of(frame), ())
 
 
 def _skip_waiting_loop(frame: FrameType) -> FrameType:
@@ -102,13 +115,14 @@ def _skip_waiting_loop(frame: FrameType) -> FrameType:
     return (entry.f_back or frame) if entry.f_code.co_qualname in entries else frame
 
 
+def _may_raise_at(due: _Due, frame: FrameType, offset: int) -> bool:
+    return is_safe(frame, offset, due.root) and due.owns(_skip_waiting_loop(frame))
+
+
 def _raise_if_safe(due: _Due, frame: FrameType, offset: int) -> None:
-    if not is_safe(frame, offset, due.root):
+    if not _may_raise_at(due, frame, offset):
         return
-    frame = _skip_waiting_loop(frame)
-    if not due.owns(frame):
-        return
-    owners = [due.owns(caller) for caller, _ in walk_stack(frame)]
+    owners = [due.owns(caller) for caller, _ in walk_stack(_skip_waiting_loop(frame))]
     if (False, True) in pairwise(owners):  # own code called a library, which calls back
         due.first_callback_at = due.first_callback_at or time.monotonic()
         if time.monotonic() - due.first_callback_at < _CALLBACK_PATIENCE_S:

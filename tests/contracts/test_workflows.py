@@ -21,8 +21,7 @@ def needs_system_programs(target):
 
 def test_only_the_jobs_that_need_system_programs_install_them():
     job = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text())["jobs"]["check-and-test"]
-    matrix = job["strategy"]["matrix"]
-    targets = {*matrix["target"], *(entry["target"] for entry in matrix["include"])}
+    targets = job["strategy"]["matrix"]["target"]
 
     [install] = [step for step in job["steps"] if ".ci/ensure" in step.get("run", "")]
 

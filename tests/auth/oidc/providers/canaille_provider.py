@@ -66,7 +66,7 @@ def furnish(server: Server, callback: str) -> None:
     }
     for group in sorted({group for groups in PEOPLE.values() for group in groups}):
         members = [people[name] for name, groups in PEOPLE.items() if group in groups]
-        server.random_group(display_name=group, members=members)
+        backend.save(models.Group(display_name=group, members=members))
 
 
 def look_for_all_conditions() -> None:

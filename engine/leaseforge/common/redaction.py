@@ -130,7 +130,7 @@ _NESTED = r"[\[{(](?:[^][{}()\n]|[\[{(][^][{}()\n]*+[\]})])*+[\]})]?+"
 _QUOTED_VALUE = re.compile(_QUOTED, re.IGNORECASE)
 _VALUE = re.compile(rf"{re.escape(MASK)}|{_QUOTED}|(?:{_NESTED}|[^\s,;&])++", re.IGNORECASE)
 _CONTAINER_START = re.compile(rf"(?!{re.escape(MASK)})(?:frozendict\()?[\[{{]")
-_INTERPOLATION = re.compile(rf"(?<=Interpolation\(){_QUOTED}")
+_INTERPOLATION = re.compile(rf"(?<=\bInterpolation\()(?:{_QUOTED}|(?:{_NESTED}|[^,\n])++)")
 """A value in the text of a t-string. It stands apart from its name, so each one counts as a secret."""
 _REST_OF_VALUE = re.compile(rf"(?:{_NESTED}|[^\s,;&])++")
 _STRING_OR_BRACKET = re.compile(rf"{_QUOTED}|(?P<open>[\[{{(])|(?P<close>[\]}})])")

@@ -8,7 +8,6 @@ from django.apps import apps
 from django.utils.module_loading import autodiscover_modules
 
 from leaseforge.client.django_aliases import HAS_TASKS_FRAMEWORK
-from leaseforge.common.lazy_imports import resolve_lazy_imports
 from leaseforge.tasks.app import App
 from leaseforge.tasks.definition import AnyTask, Task
 from leaseforge.tasks.source import TaskSource
@@ -19,9 +18,6 @@ def import_task_modules() -> None:
     if not apps.apps_ready:
         django.setup()
     autodiscover_modules("tasks")
-    for config in apps.get_app_configs():
-        if module := sys.modules.get(f"{config.name}.tasks"):
-            resolve_lazy_imports(module)
 
 
 def find_django_tasks() -> dict[str, AnyTask]:

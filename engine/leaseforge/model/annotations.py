@@ -6,7 +6,19 @@ from contextlib import suppress
 from dataclasses import is_dataclass
 from functools import cached_property
 from types import NoneType, UnionType
-from typing import Annotated, Any, Final, NotRequired, Required, TypeVar, get_args, get_origin, get_type_hints
+from typing import (
+    Annotated,
+    Any,
+    Final,
+    Never,
+    NoExtraItems,
+    NotRequired,
+    Required,
+    TypeVar,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
 
 import msgspec
 
@@ -44,6 +56,15 @@ class Annotation:
         """True if the annotation names `bytes` or the like, at any depth."""
         return any(each in BINARY_TYPES for each in self._all_types)
 
+    @cached_property
+    def has_extra_items(self) -> bool:
+        """True if it names a TypedDict with `extra_items`, at any depth. Decoding drops these items."""
+        return any(map(_has_extra_items, self._all_types))
+
+    def has_extra_items_at(self, path: Path) -> bool:
+        """Returns whether the part at this path is such a TypedDict."""
+        return any(map(_has_extra_items, self._types_at(path)))
+
     def is_untyped_at(self, path: Path) -> bool:
         """Returns whether the part at this path arrives as plain JSON, although no annotation asks for that."""
         return any(map(self._is_untyped, self._types_at(path)))
@@ -78,6 +99,12 @@ class Annotation:
         if (key := _identity(member)) not in self._parts:
             self._parts[key] = member, _read_parts(member)  # with the member, so that its id stays in use
         return self._parts[key][1]
+
+
+def _has_extra_items(annotation: Any) -> bool:
+    cls = get_origin(annotation) or annotation
+    is_open = getattr(cls, "__extra_items__", NoExtraItems) not in (NoExtraItems, Never)
+    return is_open or any(map(_has_extra_items, getattr(cls, "__orig_bases__", ())))
 
 
 def _identity(annotation: Any) -> Hashable:

@@ -14,7 +14,7 @@ type Price = Decimal | Continue
 
 
 class Open(TypedDict, extra_items=int):
-    a: int
+    a: Decimal
 
 
 class StillOpen(Open):
@@ -62,20 +62,22 @@ def test_secret_frozendict_is_masked_whole():
     assert redacted_text(text) == "{'credentials': [masked], 'port': 1}"
 
 
-def test_values_of_a_t_string_are_masked():
-    word = "hunter2"
+@pytest.mark.parametrize("word", ["hunter2", ["a", "hunter2"], 123456])
+def test_values_of_a_t_string_are_masked(word):
+    assert "Interpolation([masked], 'word'" in redacted_text(str(t"login password={word}"))
+    assert redacted_text("CubicInterpolation('price')") == "CubicInterpolation('price')"
 
-    assert word not in redacted_text(str(t"login password={word}"))
 
-
-@pytest.mark.parametrize("cls", [Open, StillOpen])
-def test_typed_dict_keeps_its_extra_items(cls):
+@pytest.mark.parametrize(("cls", "named"), [(Open, {"a": Decimal(1)}), (StillOpen, {"a": Decimal(1), "b": 2})])
+def test_typed_dict_is_refused_only_if_it_would_lose_extra_items(cls, named):
     @task
-    def count(values: cls):
-        return len(values)
+    def double(rows: list[cls]) -> Decimal:
+        return rows[0]["a"] * 2
 
-    with pytest.warns(UserWarning, match="extra_items"):
-        assert run_task(count.job({"a": 1, "b": 2, "c": 3})).result == 3
+    assert run_task(double.job([named])).result == Decimal(2)
+    for row in (named, named | {"a": "1"}):
+        with pytest.raises(BadInput, match="extra_items"):
+            double.job([row | {"c": 3}])
 
 
 def test_alias_may_name_continue():

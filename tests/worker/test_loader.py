@@ -49,12 +49,13 @@ def test_lazy_imports_hide_neither_tasks_nor_the_app(write, tmp_path):
         "lazy import not_installed\nlazy from author_app import app\nlazy from author_mail import send\n",
     )
 
-    registry = load_tasks(["author_lazy"], folder=tmp_path)
+    with pytest.warns(UserWarning, match="author_lazy.not_installed is skipped"):
+        registry = load_tasks(["author_lazy"], folder=tmp_path)
 
     assert (registry.names(), registry.app) == (("send",), sys.modules["author_app"].app)
 
 
-def test_a_lazy_import_of_a_broken_module_stops_the_start(write, tmp_path):
+def test_a_lazy_import_of_a_broken_app_stops_the_start(write, tmp_path):
     write("author_app.py", "import not_installed\n")
     write("author_lazy.py", GOOD + "lazy from author_app import app\n")
 

@@ -30,7 +30,7 @@ PUBLIC_TESTS := $(addprefix tests/,api auth cli console control engine examples 
 INTERNAL_HELPERS := $(addprefix tests/,support/live_queue.py support/sample_calls.py worker/runner.py)
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
-OLDER_REDIS_PY := redis-py5 redis-py6 redis-py7 redis-py8.1
+OLDER_REDIS_PY := redis-py7 redis-py8.1
 # What the tests with the mark `system` need, by the names in .ci/ensure.
 PROGRAMS := compose control-plane crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis sentry2 shell-tools traefik
 PROGRAMS += $(OLDER_REDIS_PY) django-celery-beat

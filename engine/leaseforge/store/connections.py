@@ -96,7 +96,7 @@ def open_client(classes: ClientClasses, address: RedisUrl, *, timeout_s: float |
 
 def _create_client(classes: ClientClasses, address: RedisUrl, timeout_s: float | None, connections: int) -> Client:
     shared = {"retry": classes.retry(NoBackoff(), 0), **_DRIVER, **_KEEPALIVE}
-    options = _adapt_options(address.connection_options()) | {
+    options = address.connection_options() | {
         "socket_timeout": timeout_s,
         "socket_connect_timeout": timeout_s or 5.0,
         "max_connections": connections,
@@ -108,11 +108,11 @@ def _create_client(classes: ClientClasses, address: RedisUrl, timeout_s: float |
             hosts = tuple(each for each in hosts if not _is_silent(*each, options)) or hosts
         return classes.cluster(startup_nodes=[classes.node(host, port) for host, port in hosts], **options)
     if address.kind == "sentinel":
-        sentinel_options = {**_DISCOVERY_TIMEOUTS, **_adapt_options(address.sentinel_options()), **shared}
+        sentinel_options = {**_DISCOVERY_TIMEOUTS, **address.sentinel_options(), **shared}
         sentinel = classes.sentinel(list(address.hosts), sentinel_kwargs=sentinel_options, **options)
         return sentinel.master_for(address.service)
     if address.path is not None:
-        if (7, 0) <= redis.VERSION[:2] < (8, 1):
+        if redis.VERSION[:2] < (8, 1):
             options["protocol"] = 2  # with RESP3 these versions ask for maintenance notifications, which need a host
         return classes.single(unix_socket_path=address.path, **options)
     host, port = address.hosts[0]
@@ -130,29 +130,12 @@ def _is_silent(host: str, port: int, options: dict[str, Any]) -> bool:
     return False
 
 
-def _adapt_options(options: dict[str, Any]) -> dict[str, Any]:
-    """Makes the TLS options work with a redis-py before 7."""
-    if redis.VERSION[:1] < (7,):
-        options.pop("ssl_exclude_verify_flags", None)
-        if "ssl_certfile" in options:
-            options.setdefault("ssl_keyfile", options["ssl_certfile"])  # or asyncio connections send no certificate
-        if options.get("ssl_cert_reqs") == "none":
-            options["ssl_check_hostname"] = False  # or version 5 cannot create its TLS context
-    return options
-
-
 def check_redis_py(address: RedisUrl) -> None:
     """Raises StoreUnsuitable if the installed redis-py is too old for this kind of server."""
     if address.kind == "cluster" and not IS_REDIS_PY_RECENT:
         raise StoreUnsuitable(
             f"Redis Cluster needs redis-py 8.2 or newer, not {redis.__version__}. Run: pip install 'redis>=8.2'"
         )
-
-
-def take_connection(client: Client) -> Any:
-    """Takes a connection from the pool of a client for one server. For an asyncio client, await the result."""
-    pool = client.connection_pool
-    return pool.get_connection() if redis.VERSION[:2] >= (5, 3) else pool.get_connection("EVALSHA")
 
 
 def with_sentinels(client: Client) -> list[Client]:

@@ -12,7 +12,7 @@ from typing import Any
 import hiredis
 from redis.exceptions import BusyLoadingError, ResponseError
 
-from leaseforge.store.connections import Client, take_connection
+from leaseforge.store.connections import Client
 
 _RECENT_S = 0.05
 _SHORT_LOAD_S = 2.0
@@ -93,7 +93,7 @@ class PooledConnections:
 
     async def take(self) -> Any:
         """Returns a checked connection."""
-        return await take_connection(self._client)
+        return await self._client.connection_pool.get_connection()
 
     async def give_back(self, connection: Any) -> None:
         """Returns the connection to the pool."""

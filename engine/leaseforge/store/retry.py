@@ -109,7 +109,7 @@ _CERTIFICATE_ADVICE = {
     **dict.fromkeys(
         ("key identifier", "key usage", "not marked critical"),
         "Its certificate lacks extensions that Python demands. Add ca_certs=FILE with the provider's certificate "
-        "authority to the URL, and use redis-py 7 or newer",
+        "authority to the URL",
     ),
     "certificate verify failed": "Its certificate is not trusted. Add ca_certs=FILE with the provider's certificate "
     "authority to the URL. If the provider offers none, as on Heroku, add cert_reqs=none, which accepts any server",

@@ -1,6 +1,6 @@
 """Asks the Sentinels for the primary.
 
-redis-py's own search differs by version. Its error can have the Sentinels' password (6.4), or no reasons (7.4, 8.1).
+redis-py's own search differs by version. Its error can lack the reasons (7.4, 8.1).
 Before 8.2 it ends at the first Sentinel that refuses the command.
 """
 

@@ -28,6 +28,8 @@ PRODUCT := api auth cli console control engine static templates worker
 PUBLIC_TESTS := $(addprefix tests/,api auth cli console control engine examples releases security worker)
 # These helpers only wrap internal calls, so the previous release's tests get today's.
 INTERNAL_HELPERS := $(addprefix tests/,support/live_queue.py support/sample_calls.py worker/runner.py)
+# The previous release's tests call today's libraries in ways that these have deprecated since.
+OLD_LIBRARY_CALLS := -W ignore::jwt.warnings.RemovedInPyjwt3Warning -W ignore::celery.exceptions.CDeprecationWarning
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 OLDER_REDIS_PY := redis-py7 redis-py8.1
@@ -164,7 +166,7 @@ test-previous: browser programs ## run the tests of the previous release against
 	ln -s $(addprefix ../../,$(PRODUCT)) build/previous
 	tar -c $(INTERNAL_HELPERS) | tar -x -C build/previous
 	$(BIN)/python -m tests.releases.imports build/previous
-	cd build/previous && ../../$(BIN)/pytest -m "not soak" --continue-on-collection-errors $(call parallel,$(PROCESSES)) $(PUBLIC_TESTS)
+	cd build/previous && ../../$(BIN)/pytest -m "not soak" $(OLD_LIBRARY_CALLS) --continue-on-collection-errors $(call parallel,$(PROCESSES)) $(PUBLIC_TESTS)
 
 images: ## build the container images of server and worker (ENGINE=podman for another builder)
 	for target in server worker; do \

@@ -159,6 +159,7 @@ def test_a_new_browser_pauses_for_the_time_that_its_first_page_showed(visit, pro
     console = visit(f"/queues/{queue}/pause", zone="America/Los_Angeles", login=None)
     console.log_in(*OPERATOR)
     expect(console.dialog).to_contain_text("America/Los_Angeles, now")
+    console.page.wait_for_load_state()  # or the script that sets the cookie may run after the next line
     console.page.context.clear_cookies(name="leaseforge-zone")  # as after a sign-in that skips our page
     console.page.reload()
     expect(console.dialog).to_contain_text("UTC, now")

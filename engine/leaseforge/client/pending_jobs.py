@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field
 from functools import partial
+from uuid import uuid4
 
 from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times, preview_enqueue
 from leaseforge.model.errors import (
@@ -97,7 +98,12 @@ class PendingIndex:
         self._jobs: dict[_Key, dict[PendingJob, None]] = {}
 
     def preview(self, job: NewJob, store: SyncStore) -> Enqueued:
-        """Returns what Redis would answer after the earlier jobs. So errors come while the rows can roll back."""
+        """Returns what Redis would answer after the earlier jobs. So errors come while the rows can roll back.
+
+        Duplicates in other open transactions get the same id.
+        """
+        if not job.has_chosen_id and _duplicate_keys(job):
+            job.fallback_id = str(uuid4())
         earlier = {next(iter(self._jobs[key])) for key in _duplicate_keys(job) if key in self._jobs}
         return store.run(preview_enqueue([*(each.job for each in _in_order(earlier)), job]))
 

@@ -1,5 +1,6 @@
--- preview_enqueue: answers as enqueue would for the last of the jobs, and stores nothing
+-- preview_enqueue: answers as enqueue would for the last of the jobs, and stores no job
 --
+-- It reserves the id of a job that could get a duplicate before the commit: see lib/reserved_ids.lua.
 -- Without allow-oom, so that Redis refuses it whenever it would refuse to store a job.
 --
 -- keys guard
@@ -13,6 +14,9 @@ local function preview_enqueue(K, A)
     answer, id = find_duplicate(A[i], A[i + 1], A[i + 2], extra, seen_in_call)
     if answer == 'created' then
       seen_in_call[id] = true
+      if extra.reservation then
+        reserve_id(id, extra)
+      end
     end
   end
   if answer == 'created' and read_meta().journal and is_journal_full() then

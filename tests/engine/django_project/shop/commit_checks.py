@@ -19,6 +19,7 @@ from leaseforge import AsyncClient, BadInput, IdempotencyConflict, JobNotFound, 
 from leaseforge.celery import Celery
 from leaseforge.celery.exceptions import NotSupported
 from leaseforge.client.default import redirect_to
+from leaseforge.core.transitions.enqueue import enqueue_with_times
 from leaseforge.django.compat import TaskResultDoesNotExist
 from leaseforge.model.errors import ReplicasUnavailable, StoreAccessDenied, StoreFull
 from shop import tasks
@@ -322,6 +323,73 @@ class WithCommits(Cases, TransactionTestCase):
         assert committed.wait(30)
         thread.join(0.2)
         return thread
+
+    def enqueue_in_other_transaction(self, task, *, rolls_back=False):
+        """Returns the id that another request has read before the end of its transaction."""
+
+        def request():
+            with closing(connection), rolled_back() if rolls_back else transaction.atomic():
+                ids.append(task.enqueue(1).id)
+
+        ids = []
+        (thread := threading.Thread(target=request)).start()
+        thread.join()
+        return ids[0]
+
+    def test_concurrent_duplicates_read_the_id_that_is_stored(self):
+        for job_options in ({"idempotency_key": "once"}, {"unique": "only"}, {"unique": "last", "debounce": 60}):
+            task = self.note.using(**job_options)
+            with transaction.atomic():
+                job = task.enqueue(1)
+                first_id, second_id = job.id, self.enqueue_in_other_transaction(task)
+
+            assert first_id == second_id == job.id == self.redis.job(first_id).id, job_options
+            assert not job.created
+        assert self.run_notes() == [1, 1]
+
+    def test_concurrent_duplicates_of_a_django_task_read_the_id_that_is_stored(self):
+        with transaction.atomic():
+            first_id = tasks.django_unique.enqueue(1).id
+            second_id = self.enqueue_in_other_transaction(tasks.django_unique)
+
+        assert first_id == second_id == tasks.django_unique.get_result(first_id).id
+
+    def test_duplicate_of_a_request_that_rolls_back_keeps_its_id(self):
+        task = self.note.using(idempotency_key="once")
+        with self.assertLogs("leaseforge"):
+            self.enqueue_in_other_transaction(task, rolls_back=True)
+        with transaction.atomic():
+            job = task.enqueue(1)
+            job_id = job.id
+
+        assert (job.id, job.created, self.run_notes()) == (job_id, True, [1])
+
+    def test_unique_job_runs_if_its_concurrent_duplicate_ends_before_the_commit(self):
+        task = self.note.using(unique="only")
+        with transaction.atomic():
+            job = task.enqueue(2)
+            other_id = self.enqueue_in_other_transaction(task)
+            assert self.run_notes() == [1]
+
+        assert (job.created, self.run_notes()) == (True, [2])
+        assert job.id != other_id
+
+    def test_unique_job_is_stored_once_if_it_ends_before_its_lost_reply_is_repeated(self):
+        numbers = []
+
+        def lose_first_reply(jobs, stored):
+            if not numbers:
+                yield from enqueue_with_times(jobs, {})
+                numbers.extend(self.run_notes())
+                raise StoreUnavailable("no reply")
+            yield from enqueue_with_times(jobs, stored)
+
+        with self.assertLogs("leaseforge"), transaction.atomic():
+            job = self.note.using(unique="only").enqueue(1)
+            job_id = job.id
+            self.enterContext(mock.patch("leaseforge.client.pending_jobs.enqueue_with_times", lose_first_reply))
+
+        assert (job.id, numbers, self.run_notes()) == (job_id, [1], [])
 
     def test_later_commit_does_not_overtake_an_ordered_or_debounced_job(self):
         cases = [({"key": "ada", "ordered": True}, [1, 2]), ({"unique": "ada", "debounce": 60}, [2])]

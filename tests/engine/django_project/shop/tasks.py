@@ -40,6 +40,12 @@ def django_isolated() -> int:
     return query()
 
 
+@task_options(unique="only")
+@task()
+def django_unique(number: int) -> int:
+    return number
+
+
 @leaseforge.task
 def own_def() -> int:
     return query()

@@ -1,5 +1,5 @@
 -- Decides whether a new job is created, is a duplicate, or is refused.
--- uses queue, debounce, id_reuse, repeats
+-- uses queue, debounce, id_reuse, repeats, reserved_ids
 local NO_FIELDS = {}
 
 -- Set by `settle`. A full journal refuses new jobs, but not follow-ups: they belong to a job that ends.
@@ -13,6 +13,14 @@ end
 -- Returns the answer for a job and the id that it names. `seen_in_call` holds the ids, idempotency keys and unique keys
 -- of the jobs that this call creates. A third value is true if the request debounces the named job.
 local function find_duplicate(id, job_type, payload, extra, seen_in_call)
+  local request_id = id
+  if extra.reservation then
+    local stored = redis.call('GET', request_key(extra.fallback_id))
+    if stored then
+      return 'duplicate', stored
+    end
+    id = choose_reserved_id(id, extra, seen_in_call)
+  end
   local exists = redis.call('EXISTS', record_key(id)) == 1
   local holder = extra.unique and (seen_in_call['unique:' .. extra.unique] or unique_holder(id, extra.unique))
   -- A moved job was accepted before, so only its idempotency key may make it a duplicate.
@@ -40,7 +48,7 @@ local function find_duplicate(id, job_type, payload, extra, seen_in_call)
     return is_repeat(extra, string.sub(used, 1, 64), seen_in_call) and 'duplicate' or 'refused', string.sub(used, 66)
   end
   if extra.debounce_for then
-    local earlier = find_debounced(id, seen_in_call)
+    local earlier = find_debounced(request_id, seen_in_call)
     if earlier then
       return 'duplicate', earlier
     end

@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import threading
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 
@@ -99,6 +100,16 @@ async def test_a_wait_that_blocks_is_interrupted_too(running, program, blocking_
 
     assert (settlement.timed_out, settlement.abandoned, program.is_running()) == (True, False, False)
     assert "subprocess.py" in settlement.traceback
+
+
+@pytest.mark.linux
+async def test_a_program_that_may_not_be_killed_times_out_at_its_end(running, program, blocking_waits, monkeypatch):
+    monkeypatch.setattr(subprocess.Popen, "kill", Mock(side_effect=PermissionError))  # as under sudo
+    call = partial(subprocess.run, program.command, timeout=600)
+    end = await time_out(running, lambda: call(), program.has_started, inside="_wait_pidfd")
+    program.end()
+
+    assert ((await end()).timed_out, program.has_finished()) == (True, True)
 
 
 async def test_copying_a_stream_is_interrupted(running):

@@ -5,6 +5,7 @@ import sys
 import threading
 import time
 from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import pairwise
@@ -94,7 +95,8 @@ def _end_blocking_wait(due: _Due, frames: list[FrameType]) -> None:
     for frame, loop in pairwise(frames):
         if _function_of(frame) in _BLOCKING_WAITS and _may_raise_at(due, loop, loop.f_lasti):
             due.first_callback_at = time.monotonic() - _CALLBACK_PATIENCE_S  # the task must not go on without it
-            frame.f_locals["self"].kill()
+            with suppress(PermissionError):  # a program of another user, as under sudo
+                frame.f_locals["self"].kill()
 
 
 def _function_of(frame: FrameType) -> tuple[str, str]:

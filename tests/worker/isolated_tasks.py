@@ -7,11 +7,13 @@ import json
 import operator
 import os
 import re
+import resource
 import signal
 import socket
 import subprocess
 import sys
 import time
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -156,6 +158,22 @@ def leaks(ctx: Context, payload: int) -> int:
 def eats_memory(ctx: Context, payload: int) -> int:
     """Wants so many MiB at once."""
     return len(bytearray(payload * 1024 * 1024)) and os.getpid()
+
+
+def read_tenant_and_limit() -> tuple[str, bool]:
+    return os.environ["TENANT"], resource.getrlimit(resource.RLIMIT_AS)[0] != resource.RLIM_INFINITY
+
+
+@task(isolate=True)
+def asks_pool(ctx: Context, payload: str) -> tuple[str, bool]:
+    os.environ["TENANT"] = payload
+    with ProcessPoolExecutor(1) as pool:
+        return pool.submit(read_tenant_and_limit).result()
+
+
+@task(isolate=True, memory_mb=1024)
+def asks_pool_with_a_limit(ctx: Context, payload: str) -> tuple[str, bool]:
+    return asks_pool.function(ctx, payload)
 
 
 @task(isolate=True, cpu_time=1)

@@ -220,6 +220,14 @@ async def test_too_much_memory_is_a_failure_and_the_next_job_gets_a_fresh_proces
     assert first != second
 
 
+async def test_a_process_pool_has_the_environment_and_the_limits_of_its_own_job(running):
+    runner = running(tasks.asks_pool, tasks.asks_pool_with_a_limit)
+
+    assert await result(runner, "asks_pool_with_a_limit", "acme") == ["acme", True]
+    assert await result(runner, "asks_pool", "globex") == ["globex", False]
+    assert await result(runner, "asks_pool_with_a_limit", "initech") == ["initech", True]
+
+
 async def test_memory_that_attempts_leave_behind_ends_their_process(running: Run) -> None:
     runner = running(tasks.leaks)
 

@@ -59,16 +59,24 @@ class ProcessUsage:
         self._max_rss_bytes = max_rss_bytes
         self._attempts = 0
         self._size_at_start = address_space()
+        self._had_fork_server = _has_fork_server()
 
     def count_attempt(self, isolation: Isolation) -> bool:
-        """Returns whether the process has reached a limit, or has grown by more than one attempt may use."""
+        """Returns whether the process must be replaced, as after a limit or more growth than one attempt may use."""
         self._attempts += 1
         if self._max_rss_bytes and (used := rss_bytes()) > self._max_rss_bytes:
             log.warning(log_events.CHILD_RECYCLED, used_kib=used // 1024, limit_kib=self._max_rss_bytes // 1024)
             return True
         if 0 < self._max_attempts <= self._attempts:
             return True
+        if _has_fork_server() and not self._had_fork_server:
+            return True  # it would give the limits and the environment of this attempt to the pools of later ones
         return isolation.memory_mb is not None and address_space() - self._size_at_start > isolation.memory_mb * _MIB
+
+
+def _has_fork_server() -> bool:
+    """Returns whether `multiprocessing` has started a process in its default way on Linux."""
+    return "multiprocessing.popen_forkserver" in sys.modules
 
 
 def _used_cpu_s() -> float:

@@ -83,7 +83,7 @@ def test_client_guide(client, capsys):
 
 
 def test_workers_guide(client, capsys):
-    run_python("guides/workers.md")
+    run_python("guides/workers.md", is_script=True)
 
     assert "5" in capsys.readouterr().out.splitlines()
 

@@ -33,9 +33,9 @@ def sources(page: str, language: str) -> list[str]:
     return [block.source for block in code_blocks(ROOT / "docs" / page) if block.language == language]
 
 
-def run_python(page: str) -> dict[str, Any]:
+def run_python(page: str, *, is_script: bool = False) -> dict[str, Any]:
     """Runs the Python blocks of a page as one program, and returns its names."""
-    names: dict[str, Any] = {"__name__": __name__}
+    names: dict[str, Any] = {"__name__": "__main__" if is_script else __name__}
     for source in sources(page, "python"):
         exec(compile(source, page, "exec"), names)
     return names

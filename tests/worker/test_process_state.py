@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from leaseforge import TaskError, Worker
+from leaseforge import Client, TaskError, Worker
 from leaseforge.model.validation import new_job
 from leaseforge_worker.loader import LoadError, load_tasks
 from tests.support.leaseforge_processes import start_worker
@@ -69,3 +69,32 @@ def test_a_worker_refuses_to_start_after_gevent_has_patched_threads(monkeypatch)
         load_tasks(["tests.worker.unruly_tasks:process_id"])
     with pytest.raises(TaskError, match="patch_all"):
         Worker([])
+
+
+SCRIPT_WITH_A_POOL = """
+from concurrent.futures import ProcessPoolExecutor
+from leaseforge import Worker, task
+
+@task(max_attempts=1)
+def add(x: int, y: int) -> int:
+    with ProcessPoolExecutor(1) as pool:
+        return pool.submit(sum, [x, y]).result()
+
+worker = Worker([add])
+if {guard}:
+    with worker:
+        print("sum", add.enqueue(2, 3).result(timeout=60))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("guard", "output"), [("__name__ == '__main__'", "sum 5"), ("True", "Start the worker under")])
+def test_a_process_pool_does_not_repeat_the_script_of_its_worker(processes, redis_url, tmp_path, guard, output):
+    (tmp_path / "script.py").write_text(SCRIPT_WITH_A_POOL.format(guard=guard))
+
+    script = processes([sys.executable, "script.py"], cwd=tmp_path, env={"LEASEFORGE_REDIS_URL": redis_url})
+    script.wait(within_s=90)
+
+    assert output in script.output()
+    with Client(redis_url) as client:
+        assert len(list(client.jobs())) == 1

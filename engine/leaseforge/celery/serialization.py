@@ -8,7 +8,6 @@ position, if these are not the required ones. `_META_TYPES` lists the other fiel
 
 import inspect
 import math
-from annotationlib import Format
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -24,6 +23,7 @@ import msgspec
 from leaseforge.celery.exceptions import EncodeError
 from leaseforge.model.payloads import decode_result, is_lazy_text, to_plain
 from leaseforge.tasks.arguments import META_FIELD
+from leaseforge.tasks.signatures import lenient_signature
 
 Arguments = tuple[Sequence[Any], Mapping[str, Any]]
 META = META_FIELD
@@ -171,7 +171,7 @@ class Parameters:
     """
 
     def __init__(self, run: Callable[..., Any], *, is_checked: bool) -> None:
-        parameters = inspect.signature(run, annotation_format=Format.STRING).parameters.values()
+        parameters = lenient_signature(run).parameters.values()
         self._positional = [p for p in parameters if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
         self._names = [p.name for p in self._positional]
         self.required = sum(p.default is p.empty for p in self._positional)

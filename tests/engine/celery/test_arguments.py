@@ -1,5 +1,7 @@
 """Arguments keep their places, and repeated calls keep the payloads of 1.0.0."""
 
+from typing import Annotated
+
 import pytest
 
 from leaseforge.celery import Celery
@@ -15,6 +17,15 @@ def test_idempotent_calls_and_children_store_the_same_payload_in_every_release(a
     result = ship.apply_async(kwargs={"order": 7}, idempotency_key="ship-7")
 
     assert client.job(result.id).payload == ship.s(order=7).job().payload == payload
+
+
+def test_annotations_may_be_any_expression(app, client):
+    limit = 5
+
+    @app.task(name="ship")
+    def ship(count: Annotated[int, f"at most {limit:,}"]): ...
+
+    assert client.job(ship.delay(3).id).payload == b'{"count":3}'
 
 
 def test_annotations_may_name_types_that_only_type_checkers_import(app, client):

@@ -57,6 +57,18 @@ app.register_task(Isolated())
 
 
 @pytest.mark.slow
+def test_included_module_may_import_its_tasks_lazily(start, client):
+    modules = {
+        "site_app": f"{APP}\napp.conf.include = ['site_tasks']",
+        "site_tasks": "lazy from site_mail import send",
+        "site_mail": "from site_app import app\nsend = app.task(name='send')(lambda: 'sent')",
+    }
+    start("-m", "leaseforge_cli", "worker", "site_app", **modules)
+
+    assert client.result(client.enqueue("send", queue="celery"), timeout=60) == "sent"
+
+
+@pytest.mark.slow
 def test_task_that_a_child_process_lacks_stops_the_start(start):
     source = f"""{APP}
 import sys

@@ -132,6 +132,8 @@ _VALUE = re.compile(rf"{re.escape(MASK)}|{_QUOTED}|(?:{_NESTED}|[^\s,;&])++", re
 _CONTAINER_START = re.compile(rf"(?!{re.escape(MASK)})(?:frozendict\()?[\[{{]")
 _INTERPOLATION = re.compile(rf"(?<=\bInterpolation\()(?:{_QUOTED}|(?:{_NESTED}|[^,\n])++)")
 """A value in the text of a t-string. It stands apart from its name, so each one counts as a secret."""
+_T_STRING = re.compile(r"\bTemplate\(strings=|['\"], (?:None|'[ars]'), ['\"]")
+"""The start of a t-string's text, or the last fields of one of its interpolations."""
 _REST_OF_VALUE = re.compile(rf"(?:{_NESTED}|[^\s,;&])++")
 _STRING_OR_BRACKET = re.compile(rf"{_QUOTED}|(?P<open>[\[{{(])|(?P<close>[\]}})])")
 _HEADERS = ("authorization", "cookie")
@@ -167,7 +169,7 @@ def redacted_text(text: str) -> str:
     """Returns the text with passwords, tokens, private keys and card numbers masked."""
     if _ID.fullmatch(text):
         return text
-    if "Interpolation(" in text:
+    if "Interpolation(" in text and _T_STRING.search(text):
         text = _INTERPOLATION.sub(MASK, text)
     if "://" in text:
         scheme, *addresses = text.split("://")

@@ -65,7 +65,12 @@ def test_secret_frozendict_is_masked_whole():
 @pytest.mark.parametrize("word", ["hunter2", ["a", "hunter2"], 123456])
 def test_values_of_a_t_string_are_masked(word):
     assert "Interpolation([masked], 'word'" in redacted_text(str(t"login password={word}"))
-    assert redacted_text("CubicInterpolation('price')") == "CubicInterpolation('price')"
+    assert "Interpolation([masked], 'word'" in redacted_text(repr(t"{word}".interpolations))
+
+
+@pytest.mark.parametrize("text", ["CubicInterpolation('price')", "fit Interpolation(3) failed for order 77"])
+def test_other_interpolations_are_shown(text):
+    assert redacted_text(text) == text
 
 
 @pytest.mark.parametrize(("cls", "named"), [(Open, {"a": Decimal(1)}), (StillOpen, {"a": Decimal(1), "b": 2})])

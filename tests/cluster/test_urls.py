@@ -1,7 +1,6 @@
 """URLs against real servers: TLS, Sentinel's own credentials, and a cluster with the wrong scheme."""
 
 import json
-import ssl
 from collections.abc import Iterator
 from contextlib import ExitStack, nullcontext
 from urllib.parse import quote
@@ -78,22 +77,19 @@ async def test_tls_options_decide_which_server_is_trusted(
 
 
 @pytest.mark.system
-async def test_a_private_authority_is_trusted_with_the_strict_defaults_of_python_3_13(tmp_path, monkeypatch):
+@pytest.mark.parametrize("is_in_url", [True, False])
+async def test_a_private_authority_is_trusted_despite_the_strict_defaults_of_python(tmp_path, monkeypatch, is_in_url):
     """The server's certificate has no Authority Key Identifier."""
     (tmp_path / "ca").mkdir()
     authority = certificate(tmp_path / "ca")
     cert, key = certificate(tmp_path, signed_by=authority)
     port = free_port()
     config = {"tls-port": str(port), "tls-cert-file": str(cert), "tls-key-file": str(key), "tls-auth-clients": "no"}
-    create_context = ssl.create_default_context
-
-    def create_strict_context(*args, **options):
-        context = create_context(*args, **options)
-        context.verify_flags |= ssl.VERIFY_X509_STRICT
-        return context
-
-    monkeypatch.setattr(ssl, "create_default_context", create_strict_context)
-    url = f"rediss://127.0.0.1:{port}?ca_certs={authority[0]}"
+    url = f"rediss://127.0.0.1:{port}"
+    if is_in_url:
+        url += f"?ca_certs={authority[0]}"
+    else:
+        monkeypatch.setenv("SSL_CERT_FILE", str(authority[0]))
 
     with ExitStack() as stack:
         stack.callback(launch_server(tmp_path / "redis", server_binary("redis"), config).stop)

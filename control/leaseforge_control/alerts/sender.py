@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 TIMEOUT_S = 15
 _WITH_MENTIONS = ("Discord", "Google Chat", "Mattermost", TEAMS, "Telegram")
 """A job type such as `@everyone` must not notify a whole chat. Apprise escapes for Slack."""
+_STRICT_REFUSAL = re.compile("Key Identifier|key usage extension|not marked critical")
+"""OpenSSL's reasons under Python's strict checks, which Apprise cannot turn off."""
 
 
 class _HttpSettings(Protocol):
@@ -161,7 +163,10 @@ def _explain(service: str, logs: list[str]) -> str:
     if status:
         advice = ": paste the URL that the workflow shows" if (service, status) == (TEAMS, "404") else ""
         return f"the destination answered with HTTP status {status}{advice}"
-    if any(line.startswith("Socket Exception") and "CERTIFICATE_VERIFY_FAILED" in line for line in logs):
+    refusals = [line for line in logs if line.startswith("Socket Exception") and "CERTIFICATE_VERIFY_FAILED" in line]
+    if any(map(_STRICT_REFUSAL.search, refusals)):
+        return "the certificate or its authority lacks an extension: check both with `openssl verify -x509_strict`"
+    if refusals:
         variable = "SSL_CERT_FILE" if service == "Email" else "REQUESTS_CA_BUNDLE"
         return f"the certificate is not trusted: check its host name and expiry, or add its authority to {variable}"
     return "the destination is unreachable or refused the message: check the URL and its password"

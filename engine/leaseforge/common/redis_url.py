@@ -111,11 +111,8 @@ def mask_path(path: str) -> str:
 
 
 def _with_tls_defaults(options: Mapping[str, str | bool]) -> dict[str, Any]:
-    defaults: dict[str, Any] = {"ssl": True, "ssl_check_hostname": True}
-    if "ssl_ca_certs" in options:
-        # This flag refuses private authorities that lack optional extensions, as Memorystore's do.
-        defaults["ssl_exclude_verify_flags"] = [ssl.VERIFY_X509_STRICT]
-    return {**defaults, **options}
+    # The strict flag refuses private authorities that lack optional extensions, as Memorystore's do.
+    return {"ssl": True, "ssl_check_hostname": True, "ssl_exclude_verify_flags": [ssl.VERIFY_X509_STRICT], **options}
 
 
 def parse_redis_url(url: str) -> RedisUrl:

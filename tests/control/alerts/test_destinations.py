@@ -19,6 +19,7 @@ from leaseforge_control.alerts.destinations import DestinationError
 from leaseforge_control.alerts.model import AlertFilter, AlertRule, Message
 from leaseforge_control.alerts.sender import AlertSender
 from tests.api.conftest import SECRET
+from tests.deploy import proxies
 
 TEAMS, LOGIC_APPS = "default1.2a.environment.api.powerplatform.com", "prod-1.westus.logic.azure.com"
 OWN_HOSTS = (TEAMS, LOGIC_APPS, "hooks.example", "smtp.example")
@@ -78,11 +79,11 @@ def serve(certificate, hosts, monkeypatch):
     monkeypatch.setenv("SSL_CERT_FILE", certificate)
 
     @contextmanager
-    def serve(handler=Provider, *, tls=True):
+    def serve(handler=Provider, *, tls=True, chain=(certificate,)):
         with ThreadingTCPServer(("127.0.0.1", 0), handler) as server:
             if tls:
                 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-                context.load_cert_chain(certificate)
+                context.load_cert_chain(*chain)
                 server.socket = context.wrap_socket(server.socket, server_side=True)
             server.received = []
             hosts.update(dict.fromkeys(HOSTS, server.server_address))
@@ -185,6 +186,23 @@ async def test_an_unknown_certificate_gets_its_own_advice(serve, monkeypatch, ur
     with serve(handler) as received, pytest.raises(DestinationError, match="certificate is not trusted"):
         await send(url)
     assert not received
+
+
+@pytest.mark.parametrize(
+    ("url", "handler"),
+    [
+        ("https://hooks.example/", Provider),
+        ("mailtos://smtp.example:465?from=jobs@example.com&to=ops@example.com", MailServer),
+    ],
+)
+async def test_an_authority_without_extensions_gets_its_own_advice(serve, monkeypatch, tmp_path, url, handler):
+    (tmp_path / "ca").mkdir()
+    authority = proxies.certificate(tmp_path / "ca")
+    for variable in ("REQUESTS_CA_BUNDLE", "SSL_CERT_FILE"):
+        monkeypatch.setenv(variable, str(authority[0]))
+
+    with serve(handler, chain=proxies.certificate(tmp_path, authority)), pytest.raises(DestinationError, match="x509"):
+        await send(url)
 
 
 @pytest.mark.parametrize(

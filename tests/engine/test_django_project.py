@@ -128,7 +128,7 @@ def test_projects_tests_see_their_rows_and_enqueue_on_commit(manage):
     tests = manage("test", *CHECKS)
 
     assert tests.wait(within_s=60) == 0, tests.output()
-    assert "Ran 107 tests" in tests.output()
+    assert "Ran 110 tests" in tests.output()
 
 
 def test_jobs_wait_for_the_commit_without_the_app(manage):

@@ -5,7 +5,7 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextvars import ContextVar, copy_context
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from uuid import uuid4
 
@@ -20,7 +20,7 @@ from leaseforge.model.errors import (
     StoreUnavailable,
     pending_ids,
 )
-from leaseforge.model.jobs import Durability, Enqueued, NewJob
+from leaseforge.model.jobs import Durability, Enqueued, NewJob, ResultCode
 from leaseforge.observability import tracing
 from leaseforge.store.sync_store import SyncStore
 
@@ -71,7 +71,7 @@ class PendingJob:
         if _by_handle.get(id(self.handle)) is not self:
             return False
         del _by_handle[id(self.handle)]
-        pending_ids.discard(self.job.id)
+        pending_ids.discard(_shown_id(self.job))
         self.leave_index()
         return True
 
@@ -83,7 +83,7 @@ class PendingJob:
 
 def log_dropped(job: NewJob) -> None:
     """Logs that a rollback has dropped the job."""
-    _log.warning("job %s of type %s is dropped: its transaction was rolled back", job.id, job.type)
+    _log.warning("job %s of type %s is dropped: its transaction was rolled back", _shown_id(job), job.type)
 
 
 def has_failed_transaction(driver_connection: object) -> bool:
@@ -103,15 +103,20 @@ class PendingIndex:
         Duplicates in other open transactions get the same id.
         """
         if not job.has_chosen_id and _duplicate_keys(job):
-            job.fallback_id = str(uuid4())
+            job.shared_id = str(uuid4())
         earlier = {next(iter(self._jobs[key])) for key in _duplicate_keys(job) if key in self._jobs}
-        return store.run(preview_enqueue([*(each.job for each in _in_order(earlier)), job]))
+        # A duplicate may have taken the shared id of an earlier job, so each offers a new one.
+        offers = [replace(each.job, shared_id=each.job.shared_id and str(uuid4())) for each in _in_order(earlier)]
+        preview = store.run(preview_enqueue([*offers, job]))
+        if job.shared_id and preview.answer is ResultCode.CREATED:
+            job.shared_id = preview.id
+        return preview
 
     def add(self, pending: PendingJob) -> None:
         """Starts the wait of a job."""
         pending.index = self
         _by_handle[id(pending.handle)] = pending
-        pending_ids.add(pending.job.id)
+        pending_ids.add(_shown_id(pending.job))
         for key in _keys(pending.job):
             self._jobs.setdefault(key, {})[pending] = None
         _current_index.set(self)
@@ -181,15 +186,16 @@ def _store_group(group: Sequence[PendingJob], deadline: float) -> list[Exception
         except Exception as error:
             errors.append(error)
     for position, pending in enumerate(group):
+        job_id = _shown_id(pending.job)
         try:
             if store is None:
                 pending.finish()
             elif position in stored:
                 pending.finish(stored[position])
             else:
-                _log.error("job %s of type %s may not be stored: %s", pending.job.id, pending.job.type, errors[0])
+                _log.error("job %s of type %s may not be stored: %s", job_id, pending.job.type, errors[0])
         except Exception as error:
-            _log.error("job %s of type %s failed at the commit: %r", pending.job.id, pending.job.type, error)
+            _log.error("job %s of type %s failed at the commit: %r", job_id, pending.job.type, error)
             errors.append(error)
     return errors
 
@@ -204,7 +210,8 @@ def retry_until(deadline: float, jobs: Sequence[NewJob], call: Callable[[], None
                 raise
             if tries == 1:  # now, because a web server may kill a process that waits
                 for job in jobs:
-                    _log.warning("job %s of type %s waits for Redis after its commit: %s", job.id, job.type, error)
+                    message = "job %s of type %s waits for Redis after its commit: %s"
+                    _log.warning(message, _shown_id(job), job.type, error)
         time.sleep(_RETRY_PAUSE_S)
 
 
@@ -213,6 +220,10 @@ def _is_worth_waiting(error: Exception, jobs: Sequence[NewJob]) -> bool:
     if isinstance(error, ReplicasUnavailable):
         return all(job.durability != Durability.REPLICATED for job in jobs)
     return not isinstance(error, StoreAccessDenied | JournalLate)
+
+
+def _shown_id(job: NewJob) -> str:
+    return job.shared_id or job.id
 
 
 def _duplicate_keys(job: NewJob) -> list[_Key]:

@@ -81,7 +81,7 @@ class Backend(BaseTaskBackend):
 
     def _note_stored(self, job: NewJob[Any], result: JobResult, stored: Stored) -> None:
         job_id, created_at = stored.enqueued.id, from_unix_ms(stored.at_ms)
-        if job_id != job.id:  # the option `unique` may have found an earlier job
+        if job_id not in (job.id, job.shared_id):  # the option `unique` found an earlier job
             with suppress(JobNotFound):
                 created_at = self.client.job(JobRef(job_id, job.queue, created=False)).created_at or created_at
         object.__setattr__(result, "id", job_id)

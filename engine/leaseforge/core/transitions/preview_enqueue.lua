@@ -14,8 +14,8 @@ local function preview_enqueue(K, A)
     answer, id = find_duplicate(A[i], A[i + 1], A[i + 2], extra, seen_in_call)
     if answer == 'created' then
       seen_in_call[id] = true
-      if extra.reservation then
-        reserve_id(id, extra)
+      if extra.shared_id then
+        reserve_shared_id(id, extra)
       end
     end
   end

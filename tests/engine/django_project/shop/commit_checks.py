@@ -9,6 +9,7 @@ from functools import partial
 from unittest import mock
 from uuid import uuid4
 
+import redis
 from asgiref.sync import ThreadSensitiveContext, async_to_sync, sync_to_async
 from django.contrib.auth.models import Group
 from django.db import DatabaseError, IntegrityError, connection, transaction
@@ -373,6 +374,41 @@ class WithCommits(Cases, TransactionTestCase):
 
         assert (job.created, self.run_notes()) == (True, [2])
         assert job.id != other_id
+
+    def test_unique_job_runs_although_a_savepoint_has_repeated_it_for_another_request(self):
+        task = self.note.using(unique="only")
+        with self.assertLogs("leaseforge"), transaction.atomic():
+            task.enqueue(2)
+            self.enqueue_in_other_transaction(task)
+            assert self.run_notes() == [1]
+            with rolled_back():
+                repeated_id = task.enqueue(3).id
+            assert self.enqueue_in_other_transaction(task) == repeated_id
+            assert self.run_notes() == [1]
+
+        assert self.run_notes() == [2]
+
+    def test_id_of_a_removed_duplicate_is_not_used_again(self):
+        task = self.note.using(unique="only")
+        with transaction.atomic():
+            job = task.enqueue(2)
+            other_id = self.enqueue_in_other_transaction(task)
+            self.redis.delete(other_id, erase=True)
+
+        assert job.created
+        assert job.id != other_id
+
+    def test_shared_id_is_logged_explained_and_stored_without_its_reservation(self):
+        task = self.note.using(idempotency_key="once")
+        with self.assertLogs("leaseforge") as logs:
+            ids = [self.enqueue_in_other_transaction(task, rolls_back=True) for _ in range(2)]
+        with transaction.atomic(), redis.Redis.from_url(URL) as raw:
+            job = task.enqueue(1)
+            with self.assertRaisesMessage(JobNotFound, "stored when its transaction commits"):
+                self.redis.job(job)
+            assert raw.delete(*raw.keys(f"*{job.queue}*:idem:reserved:*")) == 1  # as in a failover
+
+        assert [line.split()[1] for line in logs.output] == ids == [job.id, self.redis.job(job).id]
 
     def test_unique_job_is_stored_once_if_it_ends_before_its_lost_reply_is_repeated(self):
         numbers = []

@@ -13,14 +13,6 @@ end
 -- Returns the answer for a job and the id that it names. `seen_in_call` holds the ids, idempotency keys and unique keys
 -- of the jobs that this call creates. A third value is true if the request debounces the named job.
 local function find_duplicate(id, job_type, payload, extra, seen_in_call)
-  local request_id = id
-  if extra.reservation then
-    local stored = redis.call('GET', request_key(extra.fallback_id))
-    if stored then
-      return 'duplicate', stored
-    end
-    id = choose_reserved_id(id, extra, seen_in_call)
-  end
   local exists = redis.call('EXISTS', record_key(id)) == 1
   local holder = extra.unique and (seen_in_call['unique:' .. extra.unique] or unique_holder(id, extra.unique))
   -- A moved job was accepted before, so only its idempotency key may make it a duplicate.
@@ -47,11 +39,17 @@ local function find_duplicate(id, job_type, payload, extra, seen_in_call)
   if used then
     return is_repeat(extra, string.sub(used, 1, 64), seen_in_call) and 'duplicate' or 'refused', string.sub(used, 66)
   end
-  if extra.debounce_for then
-    local earlier = find_debounced(request_id, seen_in_call)
-    if earlier then
-      return 'duplicate', earlier
+  local earlier = extra.debounce_for and find_debounced(id, seen_in_call)
+  if earlier then
+    return 'duplicate', earlier
+  end
+  if extra.shared_id then
+    if has_taken_shared_id(id, extra) then
+      return 'duplicate', extra.shared_id
     end
+    id = choose_shared_id(id, extra, seen_in_call)
+  end
+  if extra.debounce_for then
     holder = choose_debounced(id, job_type, extra, holder, seen_in_call)
   elseif holder then
     return 'duplicate', holder

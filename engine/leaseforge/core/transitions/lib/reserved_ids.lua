@@ -1,29 +1,42 @@
 -- Gives duplicates one id while they wait for the commits of their database transactions.
 --
--- Each program may save the id in a row before its commit. So the first preview reserves an id, and the first commit
--- stores its job under that id. `extra.reservation` names the reservation. `extra.fallback_id` identifies the request.
--- uses queue, debounce
+-- Each program may save that id in a row before its commit. So the first preview reserves `extra.shared_id` under the
+-- name `extra.reservation`, and the first commit stores its job under the reserved id. The request's own id is never
+-- shared: a later commit gets it if the first job has already ended.
+-- uses queue
 
-local KEEP_RESERVATION_MS = '600000'
--- A commit repeats its call for a minute. A unique job may end meanwhile, and must not be stored again.
-local KEEP_COMMIT_MS = '120000'
+local KEEP_ID_MS = '600000'
 
 local function reservation_key(extra)
   return PREFIX .. 'idem:reserved:' .. extra.reservation
 end
 
--- Returns the id under which the request would create its job. A job with the request's own id is that of a duplicate.
-local function choose_reserved_id(id, extra, seen_in_call)
-  id = redis.call('GET', reservation_key(extra)) or id
-  return (seen_in_call[id] or redis.call('EXISTS', record_key(id)) == 1) and extra.fallback_id or id
+-- It outlasts a short retention. So no second job gets the id, and a repeat after a lost reply stores nothing.
+local function taken_id_key(id)
+  return PREFIX .. 'idem:taken:' .. id
 end
 
-local function reserve_id(id, extra)
-  redis.call('SET', reservation_key(extra), id, 'PX', KEEP_RESERVATION_MS)
+local function has_taken_shared_id(request_id, extra)
+  return redis.call('GET', taken_id_key(extra.shared_id)) == request_id
 end
 
--- Call it when the request creates the job `id`.
-local function take_reserved_id(id, extra)
+-- Returns the id under which the request would create its job.
+local function choose_shared_id(request_id, extra, seen_in_call)
+  extra.request_id = request_id
+  local id = redis.call('GET', reservation_key(extra)) or extra.shared_id
+  return (seen_in_call[id] or redis.call('EXISTS', record_key(id), taken_id_key(id)) > 0) and request_id or id
+end
+
+local function reserve_shared_id(id, extra)
+  if id ~= extra.request_id then
+    redis.call('SET', reservation_key(extra), id, 'PX', KEEP_ID_MS)
+  end
+end
+
+-- Call it when the request creates the job `id`. Without a unique key, its idempotency key outlasts the job.
+local function take_shared_id(id, extra)
   redis.call('DEL', reservation_key(extra))
-  redis.call('SET', request_key(extra.fallback_id), id, 'PX', KEEP_COMMIT_MS)
+  if extra.unique then
+    redis.call('SET', taken_id_key(id), extra.request_id, 'PX', KEEP_ID_MS)
+  end
 end

@@ -87,6 +87,14 @@ def test_subclass_of_date_is_stored_as_the_plain_value_also_as_a_key():
     assert job.payload == b'{"value":{"2030-01-02":["2030-01-03",null]}}'
 
 
+@pytest.mark.parametrize(
+    ("value", "annotation"), [(Timestamp(2030, 1, 1), "datetime"), ({Day(2030, 1, 2): 1}, r"dict\[date, int]")]
+)
+def test_refusal_of_a_subclass_names_an_annotation_that_works(value, annotation):
+    with pytest.raises(BadInput, match=f"Annotate it as `value: {annotation}`"):
+        task(name="untyped")(lambda value: None).job(value)
+
+
 @pytest.mark.parametrize(("value", "message"), [(NaT(1, 1, 1), "NaT is not"), (FarTimestamp(1972, 1, 1), "12000")])
 def test_value_without_a_plain_equivalent_is_refused(value, message):
     with pytest.raises(BadInput, match=message):

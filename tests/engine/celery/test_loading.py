@@ -228,7 +228,7 @@ def test_memory_broker_works_in_eager_mode_and_with_the_fixtures(app, client, in
 def test_setting_that_celery_ignores_in_a_namespace_is_refused(app, client, invoice, old, value, current):
     app.config_from_object({old: value}, namespace="CELERY")
 
-    with pytest.raises(TaskError, match=f"{old} in a namespace: remove it, or rename it to {current}"):
+    with pytest.raises(TaskError, match=f"{old} in a namespace: rename it to {current}, or remove it"):
         invoice.delay(1)
 
 

@@ -55,6 +55,9 @@ async def charge(amount, order: dict | None = None, *, extra: dict[str, Any], **
 @task
 def report(ctx: Context, rows: "list") -> dict: ...
 
+@task
+def total() -> "Imported": ...
+
 @task(unique="shop")
 def reindex(shop: str) -> None: ...
 
@@ -83,11 +86,12 @@ APPLICATION = """
 import uuid
 from leaseforge import default_client
 from leaseforge.celery import Celery
-from shop_tasks import Price, Refund, pay, place
+from shop_tasks import Price, Refund, pay, place, total
 
 pay.job(Refund(1), Price.model_construct(cents=0), b"")
 pay.job({"cents": 1}, Price(cents=5, note="gift"), b"")
 pay.job({"cents": 1}, Price(cents=0), "text")
+total.enqueue().result(timeout=60)
 default_client().set_limits("default", rate=1)
 place.enqueue().result(timeout=60)
 default_client().set_limits("default", rate=1)

@@ -411,7 +411,7 @@ class WithCommits(Cases, TransactionTestCase):
         assert [line.split()[1] for line in logs.output] == ids == [job.id, self.redis.job(job).id]
 
     def test_unique_job_is_stored_once_if_it_ends_before_its_lost_reply_is_repeated(self):
-        numbers = []
+        task, numbers = self.note.using(unique="only"), []
 
         def lose_first_reply(jobs, stored):
             if not numbers:
@@ -420,9 +420,11 @@ class WithCommits(Cases, TransactionTestCase):
                 raise StoreUnavailable("no reply")
             yield from enqueue_with_times(jobs, stored)
 
+        task.enqueue(0)
         with self.assertLogs("leaseforge"), transaction.atomic():
-            job = self.note.using(unique="only").enqueue(1)
-            job_id = job.id
+            job = task.enqueue(1)
+            assert self.run_notes() == [0]
+            job_id = self.enqueue_in_other_transaction(task, rolls_back=True)
             self.enterContext(mock.patch("leaseforge.client.pending_jobs.enqueue_with_times", lose_first_reply))
 
         assert (job.id, numbers, self.run_notes()) == (job_id, [1], [])

@@ -3,21 +3,19 @@
 -- Each program may save that id in a row before its commit. So the first preview reserves `extra.shared_id` under the
 -- name `extra.reservation`, and the first commit stores its job under the reserved id. The request's own id is never
 -- shared: a later commit gets it if the first job has already ended.
--- uses queue
+-- uses queue, debounce
 
 local KEEP_ID_MS = '600000'
+-- A commit repeats its call for a minute. A unique job may end meanwhile, and must not be stored again.
+local KEEP_COMMIT_MS = '120000'
 
 local function reservation_key(extra)
   return PREFIX .. 'idem:reserved:' .. extra.reservation
 end
 
--- It outlasts a short retention. So no second job gets the id, and a repeat after a lost reply stores nothing.
+-- It outlasts a short retention, so that no second job gets the id.
 local function taken_id_key(id)
   return PREFIX .. 'idem:taken:' .. id
-end
-
-local function has_taken_shared_id(request_id, extra)
-  return redis.call('GET', taken_id_key(extra.shared_id)) == request_id
 end
 
 -- Returns the id under which the request would create its job.
@@ -37,6 +35,7 @@ end
 local function take_shared_id(id, extra)
   redis.call('DEL', reservation_key(extra))
   if extra.unique then
-    redis.call('SET', taken_id_key(id), extra.request_id, 'PX', KEEP_ID_MS)
+    redis.call('SET', taken_id_key(id), '', 'PX', KEEP_ID_MS)
+    redis.call('SET', request_key(extra.request_id), id, 'PX', KEEP_COMMIT_MS)
   end
 end

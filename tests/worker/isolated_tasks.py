@@ -14,6 +14,7 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ProcessPoolExecutor
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -169,6 +170,16 @@ def asks_pool(ctx: Context, payload: str) -> tuple[str, bool]:
     os.environ["TENANT"] = payload
     with ProcessPoolExecutor(1) as pool:
         return pool.submit(read_tenant_and_limit).result()
+
+
+@cache
+def open_lasting_pool() -> ProcessPoolExecutor:
+    return ProcessPoolExecutor(1)
+
+
+@task(isolate=True)
+def asks_lasting_pool(ctx: Context, payload: None) -> int:
+    return open_lasting_pool().submit(os.getpid).result()
 
 
 @task(isolate=True, memory_mb=1024)

@@ -228,6 +228,12 @@ async def test_a_process_pool_has_the_environment_and_the_limits_of_its_own_job(
     assert await result(runner, "asks_pool_with_a_limit", "initech") == ["initech", True]
 
 
+async def test_a_process_pool_can_serve_later_jobs(running):
+    runner = running(tasks.asks_lasting_pool)
+
+    assert len({await result(runner, "asks_lasting_pool") for _ in range(3)}) == 1
+
+
 async def test_memory_that_attempts_leave_behind_ends_their_process(running: Run) -> None:
     runner = running(tasks.leaks)
 

@@ -1,6 +1,7 @@
 """Memory and CPU limits for one attempt in a child process, and the limits at which that process is replaced."""
 
 import math
+import os
 import resource
 import sys
 import time
@@ -59,7 +60,8 @@ class ProcessUsage:
         self._max_rss_bytes = max_rss_bytes
         self._attempts = 0
         self._size_at_start = address_space()
-        self._had_fork_server = _has_fork_server()
+        self._keeps_fork_server = _has_fork_server()
+        self._environment = dict(os.environ)
 
     def count_attempt(self, isolation: Isolation) -> bool:
         """Returns whether the process must be replaced, as after a limit or more growth than one attempt may use."""
@@ -69,9 +71,17 @@ class ProcessUsage:
             return True
         if 0 < self._max_attempts <= self._attempts:
             return True
-        if _has_fork_server() and not self._had_fork_server:
-            return True  # it would give the limits and the environment of this attempt to the pools of later ones
+        if _has_fork_server() and not self._keeps_fork_server:
+            # It gives the limits and the environment of this attempt to the pools of all later ones.
+            self._keeps_fork_server = self._has_lasting_pool(isolation)
+            if not self._keeps_fork_server:
+                return True
         return isolation.memory_mb is not None and address_space() - self._size_at_start > isolation.memory_mb * _MIB
+
+    def _has_lasting_pool(self, isolation: Isolation) -> bool:
+        """Returns whether the attempt has left a pool for later jobs, with no limits or variables from this one."""
+        is_plain = isolation.memory_mb is None and isolation.cpu_s is None and os.environ == self._environment
+        return is_plain and bool(sys.modules["multiprocessing"].active_children())
 
 
 def _has_fork_server() -> bool:

@@ -98,3 +98,24 @@ def test_a_process_pool_does_not_repeat_the_script_of_its_worker(processes, redi
     assert output in script.output()
     with Client(redis_url) as client:
         assert len(list(client.jobs())) == 1
+
+
+SCRIPT_THAT_SPAWNS = """
+import multiprocessing
+from leaseforge import Worker
+
+with Worker([], queues="default"):
+    print("worker in", __name__)
+if __name__ == "__main__":
+    multiprocessing.get_context("spawn").Process().start()
+"""
+
+
+@pytest.mark.slow
+def test_a_spawned_process_may_start_the_worker_of_its_script(processes, redis_url, tmp_path):
+    """Uvicorn's `reload` spawns such a process."""
+    (tmp_path / "script.py").write_text(SCRIPT_THAT_SPAWNS)
+
+    script = processes([sys.executable, "script.py"], cwd=tmp_path, env={"LEASEFORGE_REDIS_URL": redis_url})
+
+    script.wait_for_output("worker in __mp_main__", within_s=60)

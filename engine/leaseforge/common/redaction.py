@@ -132,8 +132,8 @@ _VALUE = re.compile(rf"{re.escape(MASK)}|{_QUOTED}|(?:{_NESTED}|[^\s,;&])++", re
 _CONTAINER_START = re.compile(rf"(?!{re.escape(MASK)})(?:frozendict\()?[\[{{]")
 _INTERPOLATION = re.compile(rf"(?<=\bInterpolation\()(?:{_QUOTED}|(?:{_NESTED}|[^,\n])++)")
 """A value in the text of a t-string. It stands apart from its name, so each one counts as a secret."""
-_T_STRING = re.compile(r"\bTemplate\(strings=|['\"], (?:None|'[ars]'), ['\"]")
-"""The start of a t-string's text, or the last fields of one of its interpolations."""
+_T_STRING = re.compile(r"\bTemplate\(|\bInterpolation\(\s*\\*['\"]|['\"],\s+(?:None|'[ars]'),\s+['\"]")
+"""The start of a t-string, of an interpolated string, or the last fields of an interpolation."""
 _REST_OF_VALUE = re.compile(rf"(?:{_NESTED}|[^\s,;&])++")
 _STRING_OR_BRACKET = re.compile(rf"{_QUOTED}|(?P<open>[\[{{(])|(?P<close>[\]}})])")
 _HEADERS = ("authorization", "cookie")

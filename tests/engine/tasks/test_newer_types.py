@@ -68,6 +68,10 @@ def test_values_of_a_t_string_are_masked(word):
     assert "Interpolation([masked], 'word'" in redacted_text(repr(t"{word}".interpolations))
 
 
+def test_text_of_a_cut_interpolation_is_masked():
+    assert "hunter2" not in redacted_text(repr(t"{'hunter2' * 40}".interpolations[0])[:60])
+
+
 @pytest.mark.parametrize("text", ["CubicInterpolation('price')", "fit Interpolation(3) failed for order 77"])
 def test_other_interpolations_are_shown(text):
     assert redacted_text(text) == text

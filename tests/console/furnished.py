@@ -125,7 +125,7 @@ async def furnish(store: Store, texts: Texts = Texts()) -> None:
             version=texts.version,
             types=(texts.type,),
             state=state,
-            ttl_ms=600_000,
+            ttl_ms=3_600_000,
         )
         await store.run(register_worker(report))
     await store.run(record_crash(texts.host, 3, 137, texts.log))

@@ -9,7 +9,6 @@ from functools import partial
 from unittest import mock
 from uuid import uuid4
 
-import redis
 from asgiref.sync import ThreadSensitiveContext, async_to_sync, sync_to_async
 from django.contrib.auth.models import Group
 from django.db import DatabaseError, IntegrityError, connection, transaction
@@ -399,14 +398,15 @@ class WithCommits(Cases, TransactionTestCase):
         assert job.id != other_id
 
     def test_shared_id_is_logged_explained_and_stored_without_its_reservation(self):
-        task = self.note.using(idempotency_key="once")
+        task = self.note.using(unique="only")
         with self.assertLogs("leaseforge") as logs:
             ids = [self.enqueue_in_other_transaction(task, rolls_back=True) for _ in range(2)]
-        with transaction.atomic(), redis.Redis.from_url(URL) as raw:
+        with transaction.atomic():
             job = task.enqueue(1)
             with self.assertRaisesMessage(JobNotFound, "stored when its transaction commits"):
                 self.redis.job(job)
-            assert raw.delete(*raw.keys(f"*{job.queue}*:idem:reserved:*")) == 1  # as in a failover
+            # The commit finds no reservation, as after a failover.
+            self.enterContext(mock.patch("leaseforge.core.transitions.enqueue.key_digest", return_value="lost"))
 
         assert [line.split()[1] for line in logs.output] == ids == [job.id, self.redis.job(job).id]
 

@@ -3,6 +3,8 @@
 -- Each program may save that id in a row before its commit. So the first preview reserves `extra.shared_id` under the
 -- name `extra.reservation`, and the first commit stores its job under the reserved id. The request's own id is never
 -- shared: a later commit gets it if the first job has already ended.
+--
+-- The keys are in the family `idem:request`, so that the Redis users need no new rule.
 -- uses queue, debounce
 
 local KEEP_ID_MS = '600000'
@@ -10,12 +12,12 @@ local KEEP_ID_MS = '600000'
 local KEEP_COMMIT_MS = '120000'
 
 local function reservation_key(extra)
-  return PREFIX .. 'idem:reserved:' .. extra.reservation
+  return request_key('reserved:' .. extra.reservation)
 end
 
 -- It outlasts a short retention, so that no second job gets the id.
 local function taken_id_key(id)
-  return PREFIX .. 'idem:taken:' .. id
+  return request_key('taken:' .. id)
 end
 
 -- Returns the id under which the request would create its job.

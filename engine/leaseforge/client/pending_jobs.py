@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Sequence
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field, replace
 from functools import partial
-from uuid import uuid4
 
 from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times, preview_enqueue
 from leaseforge.model.errors import (
@@ -21,6 +20,7 @@ from leaseforge.model.errors import (
     pending_ids,
 )
 from leaseforge.model.jobs import Durability, Enqueued, NewJob, ResultCode
+from leaseforge.model.validation import random_id
 from leaseforge.observability import tracing
 from leaseforge.store.sync_store import SyncStore
 
@@ -103,10 +103,10 @@ class PendingIndex:
         Duplicates in other open transactions get the same id.
         """
         if not job.has_chosen_id and _duplicate_keys(job):
-            job.shared_id = str(uuid4())
+            job.shared_id = random_id()
         earlier = {next(iter(self._jobs[key])) for key in _duplicate_keys(job) if key in self._jobs}
         # A duplicate may have taken the shared id of an earlier job, so each offers a new one.
-        offers = [replace(each.job, shared_id=each.job.shared_id and str(uuid4())) for each in _in_order(earlier)]
+        offers = [replace(each.job, shared_id=each.job.shared_id and random_id()) for each in _in_order(earlier)]
         preview = store.run(preview_enqueue([*offers, job]))
         if job.shared_id and preview.answer is ResultCode.CREATED:
             job.shared_id = preview.id

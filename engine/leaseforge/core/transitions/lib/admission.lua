@@ -39,7 +39,7 @@ local function find_duplicate(id, job_type, payload, extra, seen_in_call)
   if used then
     return is_repeat(extra, string.sub(used, 1, 64), seen_in_call) and 'duplicate' or 'refused', string.sub(used, 66)
   end
-  local earlier = (extra.debounce_for or extra.shared_id) and find_debounced(id, seen_in_call)
+  local earlier = (extra.debounce_for or extra.shared_id) and find_request(id, seen_in_call)
   if earlier then
     return 'duplicate', earlier
   end

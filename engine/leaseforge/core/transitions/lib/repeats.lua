@@ -1,4 +1,13 @@
--- Recognizes a repeated request by its idempotency key.
+-- Recognizes a repeated request by its id or its idempotency key.
+
+local function request_key(id)
+  return PREFIX .. 'idem:request:' .. id
+end
+
+-- Returns the job that the request `id` has already changed or stored, or nothing.
+local function find_request(id, seen_in_call)
+  return seen_in_call['request:' .. id] or redis.call('MGET', request_key(id))[1]
+end
 
 -- Returns whether a request equals the one that used its idempotency key first. idempotency.py explains the hashes.
 local function is_repeat(extra, first_hash, seen_in_call)

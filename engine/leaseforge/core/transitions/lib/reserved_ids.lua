@@ -5,7 +5,7 @@
 -- shared: a later commit gets it if the first job has already ended.
 --
 -- The keys are in the family `idem:request`, so that the Redis users need no new rule.
--- uses queue, debounce
+-- uses queue, repeats
 
 local KEEP_ID_MS = '600000'
 -- A commit repeats its call for a minute. A unique job may end meanwhile, and must not be stored again.

@@ -15,7 +15,9 @@ import redis
 
 from leaseforge.features.embedded.binary import choose_binary, find_binary
 from leaseforge.model.keys import queue_key
-from tests.support.servers import launch_server
+
+# Producers import this module with the code of another checkout, which the helpers of our tests may not fit.
+lazy from tests.support.servers import launch_server
 
 QUEUE = "bench"
 

@@ -7,7 +7,8 @@ from click.testing import CliRunner
 
 from bench.features.__main__ import main
 from bench.features.rows import ROWS
-from tests.support.leaseforge_processes import ROOT
+from tests.releases.add import checkout
+from tests.releases.dumps import LATEST
 
 pytestmark = pytest.mark.soak
 
@@ -27,8 +28,9 @@ def test_row_shows_both_costs_and_their_ratios(row):
     assert re.search(r" \| ".join(cells), result.stdout), result.stdout
 
 
-def test_another_checkout_adds_a_column():
-    result = run("--only", "100 Pydantic", "--before", str(ROOT))
+def test_the_latest_release_adds_a_column():
+    with checkout(LATEST.commit) as (code, _):
+        result = run("--only", "100 Pydantic", "--before", str(code))
 
     assert len(re.findall(RATIO, result.stdout)) == 3, result.output
 

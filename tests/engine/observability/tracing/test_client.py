@@ -95,3 +95,33 @@ def test_jobs_go_on_in_the_programs_own_span(redis_url: str) -> None:
     )
     assert again["attributes"]["leaseforge.first_id"] == told["first"]
     assert (kept["error"], refused["attributes"]["leaseforge.answer"]) == ("IdempotencyConflict", "refused")
+
+
+BUSY_PROGRAM = """
+import asyncio
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider
+from leaseforge import AsyncClient
+
+async def main():
+    async def send(number):
+        for turn in range(4):
+            if (number, turn) == (500, 1):
+                trace.set_tracer_provider(TracerProvider())
+            job = await client.enqueue("work")
+        return job
+
+    async with AsyncClient() as client:
+        last_jobs = await asyncio.gather(*map(send, range(1000)))
+        print(sum([(await client.job(job)).traceparent is not None for job in last_jobs]))
+
+asyncio.run(main())
+"""
+
+
+def test_provider_that_is_set_while_many_callers_wait_traces_their_later_jobs(redis_url):
+    env = os.environ | {"LEASEFORGE_REDIS_URL": redis_url}
+
+    traced = subprocess.check_output([sys.executable, "-c", BUSY_PROGRAM], env=env, text=True, timeout=90)
+
+    assert int(traced) == 1000

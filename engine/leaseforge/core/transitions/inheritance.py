@@ -40,7 +40,7 @@ _find_options = lru_cache(maxsize=1024)(find_options)
 
 def inherit_options(jobs: Sequence[NewJob], batch: str = "") -> Plan[list[NewJob]]:
     """Checks the jobs, and returns them with the options of their tasks. Raises BadInput. See `inherit_each`."""
-    results: list[Any] = yield from inherit_each(jobs, batch)
+    results: list[Any] = yield from inherit_each(list(map(check_job, jobs)), batch)
     for result in results:
         if isinstance(result, BadInput):
             raise result
@@ -50,11 +50,11 @@ def inherit_options(jobs: Sequence[NewJob], batch: str = "") -> Plan[list[NewJob
 def inherit_each(
     jobs: Sequence[NewJob], batch: str = "", catalog: TaskCatalog | None = None
 ) -> Plan[list[NewJob | BadInput]]:
-    """Checks the jobs, and returns each with the options of its task, or the error that these cause.
+    """Returns each checked job with the options of its task, or the error that these cause.
 
     `batch` names a request that adds these jobs to a batch and may be repeated. `catalog` saves reading it.
     """
-    results: list[Any] = list(map(check_job, jobs))
+    results: list[Any] = list(jobs)
     by_name = {position: job for position, job in enumerate(jobs) if job.inherits}
     if not by_name:
         return results

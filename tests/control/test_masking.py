@@ -223,3 +223,8 @@ def test_an_import_takes_a_mask_that_replaces_no_secret():
 )
 def test_a_tag_is_masked_like_a_member_of_a_payload(tag, masked):
     assert masked_tag(tag) == masked
+
+
+@pytest.mark.parametrize(("number", "is_masked"), [(4222222222222, True), (422222222222, False)])
+def test_card_as_a_number_has_at_least_13_digits(number, is_masked):
+    assert shown(b'{"card": %d}' % number).is_masked is is_masked

@@ -155,14 +155,19 @@ _FRAME = re.compile(r'^[ |]*+File "[^"\n]*+", line \d++[^\n]*+\n(?P<source>[^\n]
 def redact(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
     """Masks the secrets in a log line. A structlog processor."""
     for name, value in event.items():
-        is_secret_name, _ = _classify_short_name(name)
-        if is_secret_name or name.lower() in _CONTENT:
+        if _hides_values(name):
             event[name] = _redacted(name, value, 0)
         elif type(value) is str and len(value) <= _SHORT_FIELD:
             event[name] = _redacted_short_text(value)
         elif type(value) not in _PLAIN:
             event[name] = _redacted(name, value, 0)
     return event
+
+
+@lru_cache(4096)
+def _hides_values(name: str) -> bool:
+    is_secret_name, _ = _classify_name(name)
+    return is_secret_name or name.lower() in _CONTENT
 
 
 def redacted_text(text: str) -> str:

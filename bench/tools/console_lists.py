@@ -3,17 +3,18 @@
 Example: `git worktree add ../before HEAD~5; python -m bench.tools.console_lists ../before`
 
 Each server has its own Redis, and they take turns. CPU time covers the server and Redis.
-Their background work inflates some runs, so each figure is the lower fifth.
-A live update has only a CPU time, because the server sends it at a fixed interval.
+Their background work inflates some runs, so each figure of a page is the lower fifth.
+A live update has only a CPU time, because the server sends it at a fixed interval. Most intervals include
+background work, so its figure is the mean.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from statistics import quantiles
+from statistics import mean, quantiles
 
 import click
 import httpx
@@ -31,7 +32,7 @@ _QUEUES, _TYPES = 1000, 500
 _BACKLOGS = 40
 _PAGES = {"Jobs": "/jobs", "Jobs of a queue with all types": "/jobs?q=queue:tenant-0", "Queues": "/queues"}
 _LIVE_PAGES = ("Jobs", "Queues")
-_LOADS, _UPDATES = 30, 12
+_LOADS, _UPDATES = 30, 40
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,8 +79,17 @@ def _cpu_ms(run: Figures) -> float:
     return (run["python_us"] + run["redis_us"]) / 1000
 
 
-def _print_row(name: str, runs: list[list[Figures]], read_ms: Callable[[Figures], float]) -> None:
-    before, now = (quantiles(map(read_ms, each), n=5)[0] for each in runs)
+def _lower_fifth(values: Iterable[float]) -> float:
+    return quantiles(values, n=5)[0]
+
+
+def _print_row(
+    name: str,
+    runs: list[list[Figures]],
+    read_ms: Callable[[Figures], float],
+    summarize: Callable[[Iterable[float]], float] = _lower_fifth,
+) -> None:
+    before, now = (summarize(map(read_ms, each)) for each in runs)
     click.echo(f"| {name} | {before:,.1f} | {now:,.1f} | {now / before:.2f} |")
 
 
@@ -99,7 +109,7 @@ def main(before: Path) -> None:
         for name in _LIVE_PAGES:
             with ThreadPoolExecutor() as pool:
                 runs = list(pool.map(list, (console.measure_updates(_PAGES[name]) for console in (old, new))))
-            _print_row(f"{name}, live update: CPU", runs, _cpu_ms)
+            _print_row(f"{name}, live update: CPU", runs, _cpu_ms, mean)
 
 
 if __name__ == "__main__":

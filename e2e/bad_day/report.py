@@ -104,7 +104,10 @@ def find_waits(notes: list[Note]) -> Iterator[tuple[JobName, float, float]]:
 
 
 def find_stalls(notes: list[Note]) -> Iterator[tuple[JobName, float, float]]:
-    """Yields the times in which a key had unfinished jobs and made no progress. Jobs without a key count as one key."""
+    """Yields the times in which a key had unfinished jobs and made no progress. Jobs without a key count as one key.
+
+    A dead job counts as unfinished. So until "Retry all", a producer that falls behind also shows as a stall.
+    """
     unfinished, progress_at = defaultdict(set), {}
     for note in notes:
         job, key = note.job, (note.job.queue, note.job.key)

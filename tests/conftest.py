@@ -86,6 +86,13 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.enable()
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _freeze_survivors() -> None:
+    """Does the same for what earlier modules leave in caches. A scan of all that can outlast a call's timeout."""
+    gc.collect()
+    gc.freeze()
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Records the test for `require_system_mark`."""

@@ -32,18 +32,16 @@ INTERNAL_HELPERS := $(addprefix tests/,support/live_queue.py support/sample_call
 OLD_LIBRARY_CALLS := -W ignore::jwt.warnings.RemovedInPyjwt3Warning -W ignore::celery.exceptions.CDeprecationWarning
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
-OLDER_REDIS_PY := redis-py7 redis-py8.1
 # What the tests with the mark `system` need, by the names in .ci/ensure.
 PROGRAMS := compose control-plane crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis sentry2 shell-tools traefik
-PROGRAMS += $(OLDER_REDIS_PY) django-celery-beat
-PROGRAMS += firefox geckodriver webkit
+PROGRAMS += django-celery-beat firefox geckodriver webkit
 export UV_NO_PROGRESS := 1
 # Modules are compiled at their first import. If Python may not keep them, each start takes three times as long.
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: help run test test-slow test-system test-long test-all test-kubernetes test-newest test-oldest check
 .PHONY: e2e docs test-pods test-previous screenshots bench bench-peers proto lock build images clean browser programs
-.PHONY: matrix matrix-redis matrix-redis-py matrix-django matrix-secure matrix-cluster matrix-soak matrix-images
+.PHONY: matrix matrix-redis matrix-secure matrix-cluster matrix-soak matrix-images
 # The groups of tests would take the cores from each other.
 .NOTPARALLEL:
 
@@ -106,21 +104,13 @@ bench: .venv/.installed-dev ## measure this machine; results land in bench/resul
 bench-peers: .venv/.installed-dev .venv/peers/.installed ## compare with BullMQ, Celery, DBOS and eight other queues (needs Node.js and Postgres; ARGS=--help)
 	$(BIN)/python -m bench.peers $(ARGS)
 
-matrix: test-oldest matrix-redis matrix-redis-py matrix-django matrix-secure matrix-cluster matrix-soak matrix-images ## the long run before a release: test-oldest and the parts below
+matrix: test-oldest matrix-redis matrix-secure matrix-cluster matrix-soak matrix-images ## the long run before a release: test-oldest and the parts below
 
 # matrix-secure and matrix-cluster run the other functional tests on Debian's server.
 matrix-redis: export LEASEFORGE_TEST_SERVER = redis
 matrix-redis: programs ## on Debian's redis-server: the tests of scripts, stored data, faults and failovers
 	$(BIN)/pytest -m "not soak" $(call parallel,$(PROCESSES)) $(SERVER_TESTS)
 	$(BIN)/pytest -m soak $(call parallel,$(PROCESSES)) $(SERVER_SOAK_TESTS)
-
-matrix-redis-py: programs ## failovers, renewed certificates and error texts with each major version of redis-py, and 8.1
-	$(BIN)/pytest -s tests/cluster/redis_py
-	for name in $(OLDER_REDIS_PY); do PYTHONPATH="$(CURDIR)/.venv/$$name" $(BIN)/pytest -s tests/cluster/redis_py || exit; done
-
-matrix-django: programs ## the tests that use Django, with Django 5.2 and the package django-tasks
-	@.ci/ensure django5
-	PYTHONPATH="$(CURDIR)/.venv/django5" $(BIN)/pytest -m "not soak" -k django $(call parallel,$(PROCESSES))
 
 matrix-secure: export LEASEFORGE_TEST_SERVER = secure
 matrix-secure: browser programs ## the functional tests with TLS and the shipped Redis users

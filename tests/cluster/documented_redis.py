@@ -94,7 +94,6 @@ class DocumentedRedis:
         port = self.sentinel_port if to_sentinel else self.port
         retry = Retry(NoBackoff(), 2)  # Sentinel closes all connections of a server whose role it changes
         with redis.Redis(host(machine), port, retry=Retry(NoBackoff(), 0), decode_responses=True, **ADMIN) as client:
-            # Not the client's own retry, which leaves out the login in redis-py 5.
             return retry.call_with_retry(lambda: client.execute_command(*command), lambda error: None)
 
     def wait_for_replicas(self, primary: int) -> None:

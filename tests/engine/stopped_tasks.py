@@ -18,14 +18,11 @@ from leaseforge_worker.running import stopping
 settings.configure(TASKS={"default": {"BACKEND": "leaseforge.django.Backend"}}, LOGGING_CONFIG=None)
 django.setup()
 
+from django.tasks import signals  # noqa: E402
+from django.tasks import task as django_task  # noqa: E402
+
 from leaseforge.django import task_options  # noqa: E402
 from leaseforge.django.adapter import adapt  # noqa: E402
-from leaseforge.django.compat import signals  # noqa: E402
-
-if django.VERSION < (6, 0):
-    from django_tasks import task as django_task
-else:
-    from django.tasks import task as django_task
 
 # More time between the interruption and the kill, for busy machines.
 stopping.SHORT_GRACE_S = drain.SHORT_GRACE_S = 6.0

@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
+from django.tasks import signals, task_backends
+from django.tasks.exceptions import TaskResultDoesNotExist
 from django.test import override_settings
 from django.utils.functional import lazy
 from django.utils.safestring import mark_safe
@@ -18,7 +20,6 @@ from leaseforge import BadInput, Client, JobFailed, JobState, Schedule, Task, Ta
 from leaseforge.client.default import redirect_to
 from leaseforge.django import Backend, task_job, task_options
 from leaseforge.django.adapter import Adapter
-from leaseforge.django.compat import TaskResultDoesNotExist, signals, task_backends
 from leaseforge.django.results import Payload
 from leaseforge.testing import run_task
 from tests.support import eventually_sync

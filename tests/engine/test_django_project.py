@@ -185,16 +185,13 @@ def test_sixteen_slots_share_a_pool_of_four(manage, client, database):
 @pytest.mark.parametrize(
     "more_files",
     [
-        {
-            "django_tasks/__init__.py": "",
-            "django_tasks-0.7.0.dist-info/METADATA": "Name: django-tasks\nVersion: 0.7.0\n",
-        },
+        {},
         {
             "shop/tasks.py": "lazy from shop.mail import send",
             "shop/mail.py": "from leaseforge import task\n@task\ndef send(): ...",
         },
     ],
-    ids=["beside an old django-tasks", "imported lazily"],
+    ids=["in a class", "imported lazily"],
 )
 def test_own_tasks_load(processes, tmp_path, more_files):
     files = {

@@ -5,7 +5,6 @@ import re
 import sys
 from pathlib import Path
 
-import django
 import httpx
 import pytest
 
@@ -49,7 +48,7 @@ def fire():
 def project(tmp_path: Path) -> Path:
     """A folder with each Python block in the file that its first line names."""
     for source in re.findall(r"^```python\n(.*?)^```$", GUIDES, re.MULTILINE | re.DOTALL):
-        save_file(source if django.VERSION >= (6, 0) else source.replace("django.tasks", "django_tasks"), tmp_path)
+        save_file(source, tmp_path)
     return tmp_path
 
 

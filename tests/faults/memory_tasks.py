@@ -15,14 +15,11 @@ app = Celery("shop", task_default_queue="default", result_backend="redis://", wo
 settings.configure(LOGGING_CONFIG=None, TASKS={"default": {"BACKEND": "leaseforge.django.Backend", "QUEUES": []}})
 django.setup()
 
+from django.tasks import task as django_task  # noqa: E402
+from django.tasks import task_backends  # noqa: E402
+
 from leaseforge.django import task_options  # noqa: E402
 from leaseforge.django.adapter import adapt  # noqa: E402
-from leaseforge.django.compat import task_backends  # noqa: E402
-
-if django.VERSION < (6, 0):
-    from django_tasks import task as django_task
-else:
-    from django.tasks import task as django_task
 
 
 class Declined(Exception):

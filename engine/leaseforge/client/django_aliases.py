@@ -1,26 +1,11 @@
-"""Reads the aliases of the TASKS setting that use Leaseforge. Works without Django's tasks framework."""
+"""Reads the aliases of the TASKS setting that use Leaseforge."""
 
-import re
-from importlib.metadata import PackageNotFoundError, version
-from importlib.util import find_spec
 from typing import Any
 
-import django
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
-
-def _has_usable_django_tasks() -> bool:
-    """Other packages, such as Wagtail, can install a version of django-tasks with another interface."""
-    try:
-        major, minor = map(int, re.findall(r"\d+", version("django-tasks"))[:2])
-    except PackageNotFoundError:
-        return False
-    return (major, minor) >= (0, 12) and find_spec("django_tasks") is not None
-
-
-HAS_TASKS_FRAMEWORK = django.VERSION >= (6, 0) or _has_usable_django_tasks()
 JOB_OPTIONS = ("max_attempts", "timeout", "retry_delay", "max_retry_delay", "keep_result")
 _OPTIONS = ("url", *JOB_OPTIONS, "on_commit", "eager", "eager_copies_variables")
 _BACKEND = "leaseforge.django.Backend"
@@ -57,8 +42,8 @@ def declared_queues() -> list[str]:
 def is_own_backend(alias: str) -> bool:
     """Returns whether this alias uses `leaseforge.django.Backend` or a subclass."""
     path = getattr(settings, "TASKS", {}).get(alias, {}).get("BACKEND", "")
-    if path == _BACKEND or not HAS_TASKS_FRAMEWORK:
-        return bool(path == _BACKEND)
+    if path == _BACKEND:
+        return True
     try:
         return issubclass(import_string(path), import_string(_BACKEND))
     except ImportError:  # Django reports it when a task uses the alias

@@ -10,7 +10,7 @@ from leaseforge.client.django_aliases import default_options
 from leaseforge.common.config import EagerMode
 
 
-class LeaseforgeConfig(AppConfig):  # type: ignore[misc]  # Django has no types
+class LeaseforgeConfig(AppConfig):
     """Applies the option `url` and those of eager mode, also after `override_settings`."""
 
     name = "leaseforge.django"

@@ -8,6 +8,9 @@ from functools import partial
 from typing import Any
 
 import msgspec
+from django.tasks import Task, signals
+from django.tasks.backends.base import BaseTaskBackend
+from django.tasks.exceptions import TaskResultDoesNotExist
 from django.utils.module_loading import autodiscover_modules
 
 from leaseforge.client import Client, eager_mode
@@ -18,7 +21,6 @@ from leaseforge.common.times import from_unix_ms
 from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times
 from leaseforge.django.adapter import adapt, new_result, task_job
 from leaseforge.django.clients import client_for
-from leaseforge.django.compat import BaseTaskBackend, Task, TaskResultDoesNotExist, signals
 from leaseforge.django.results import DjangoTask, JobResult, Payload, to_django_time, to_result
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import JobRef, NewJob

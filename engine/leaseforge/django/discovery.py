@@ -5,9 +5,10 @@ from typing import Any
 
 import django
 from django.apps import apps
+from django.tasks import Task as DjangoTask
 from django.utils.module_loading import autodiscover_modules
 
-from leaseforge.client.django_aliases import HAS_TASKS_FRAMEWORK
+from leaseforge.django.adapter import adapt
 from leaseforge.tasks.app import App
 from leaseforge.tasks.definition import AnyTask, Task
 from leaseforge.tasks.source import TaskSource
@@ -22,11 +23,7 @@ def import_task_modules() -> None:
 
 def find_django_tasks() -> dict[str, AnyTask]:
     """Returns the adapted Django tasks of all imported modules."""
-    if not HAS_TASKS_FRAMEWORK:
-        return {}
-    from leaseforge.django import adapter, compat
-
-    return {_name(each.module_path): adapter.adapt(each).task for each in _variables(compat.Task).values()}
+    return {_name(each.module_path): adapt(each).task for each in _variables(DjangoTask).values()}
 
 
 def find_own_objects() -> dict[str, object]:

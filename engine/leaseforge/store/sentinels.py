@@ -1,7 +1,6 @@
 """Asks the Sentinels for the primary.
 
-redis-py's own search differs by version. Its error can lack the reasons (7.4, 8.1).
-Before 8.2 it ends at the first Sentinel that refuses the command.
+redis-py's own search names the former primary during a failover, and asks a Sentinel that hangs first each time.
 """
 
 import asyncio

@@ -9,7 +9,6 @@ import pytest
 
 from leaseforge import Client
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge.store.connections import IS_REDIS_PY_RECENT
 from leaseforge.store.server_check import layout_call
 from tests.cluster.redis_cluster import OwnCluster, running_node
 from tests.cluster.topologies import sentinel_topology
@@ -103,7 +102,7 @@ async def wait_for_outcome(store, text):
     await eventually(has_outcome)
 
 
-@pytest.mark.parametrize("topology", ["single", "sentinel", *(["cluster"] if IS_REDIS_PY_RECENT else [])])
+@pytest.mark.parametrize("topology", ["single", "sentinel", "cluster"])
 async def test_each_reconnect_reads_the_files(topology, certificates, tmp_path):
     with running_redis(topology, tmp_path / "redis", certificates.config) as (url, nodes):
         for kind in ("sync", "async"):

@@ -1,7 +1,4 @@
-"""The essential failovers, on the Redis of high-availability.md. With -s it prints its figures.
-
-`make matrix-redis-py` runs this folder with each locked version of redis-py.
-"""
+"""The essential failovers, on the Redis of high-availability.md. With -s it prints its figures."""
 
 import signal
 from contextlib import ExitStack, contextmanager

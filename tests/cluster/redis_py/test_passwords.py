@@ -12,7 +12,6 @@ import redis
 
 from leaseforge import AsyncClient, Client, LeaseforgeError
 from leaseforge.features.journal.migrate import migrate
-from leaseforge.store.connections import IS_REDIS_PY_RECENT
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub
 from tests.cluster.redis_cluster import running_node
@@ -72,14 +71,13 @@ class Servers:
 
 
 def failing_redis_urls(servers):
-    for scheme in ("redis", "rediss", *(["cluster"] if IS_REDIS_PY_RECENT else [])):
+    for scheme in ("redis", "rediss", "cluster"):
         yield f"{scheme}://jobs:{REDIS_PASSWORD}@127.0.0.1:{servers.closed}"
     for protocol in (2, 3):
         yield f"redis://jobs:{MARK}-wrong@127.0.0.1:{servers.primary.port}?protocol={protocol}"
         for password in (MARK, MARK * 50):  # Redis cuts what it quotes
             yield f"redis://:{password}@127.0.0.1:{servers.quoting}?protocol={protocol}"
-    if IS_REDIS_PY_RECENT:
-        yield f"cluster://:{MARK}@127.0.0.1:{servers.quoting}"
+    yield f"cluster://:{MARK}@127.0.0.1:{servers.quoting}"
     yield servers.sentinel_url(servers.quoting, servers.closed)
     yield f"{servers.url}-wrong"
     yield f"{servers.url}&{MARK}=the-rest"

@@ -4,21 +4,15 @@ import builtins
 from datetime import date
 from decimal import Decimal
 from functools import wraps
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from uuid import uuid4
 
-import django
 from django.core.exceptions import PermissionDenied
+from django.tasks import TaskContext, task
 from django.utils.safestring import mark_safe
 
 from leaseforge import AsyncSteps, Continue, Retry, Schedule, StepFailed, Steps
 from leaseforge.django import task_job, task_options
-from leaseforge.django.compat import TaskContext
-
-if TYPE_CHECKING or django.VERSION < (6, 0):
-    from django_tasks import task
-else:
-    from django.tasks import task
 
 
 @task()

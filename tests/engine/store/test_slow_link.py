@@ -241,6 +241,6 @@ def test_connections_send_keepalives(classes, url):
     client = connections.open_client(classes, parse_redis_url(url), timeout_s=1, connections=1)
 
     for part in connections.with_sentinels(client):
-        options = part.connection_pool.connection_kwargs
-        assert options["socket_keepalive"]
-        assert options["socket_keepalive_options"][socket.TCP_KEEPINTVL] == 5
+        connection = part.connection_pool.make_connection()
+        assert connection.socket_keepalive
+        assert connection.socket_keepalive_options[socket.TCP_KEEPINTVL] == 5

@@ -1,6 +1,6 @@
 """An empty task of each kind."""
 
-from django_tasks import task
+from django.tasks import task
 
 import leaseforge
 from bench.features.apps.common import QUEUE

@@ -12,6 +12,7 @@ from uuid import uuid4
 from asgiref.sync import ThreadSensitiveContext, async_to_sync, sync_to_async
 from django.contrib.auth.models import Group
 from django.db import DatabaseError, IntegrityError, connection, transaction
+from django.tasks.exceptions import TaskResultDoesNotExist
 from django.test import TestCase, TransactionTestCase
 
 import leaseforge
@@ -20,7 +21,6 @@ from leaseforge.celery import Celery
 from leaseforge.celery.exceptions import NotSupported
 from leaseforge.client.default import redirect_to
 from leaseforge.core.transitions.enqueue import enqueue_with_times
-from leaseforge.django.compat import TaskResultDoesNotExist
 from leaseforge.model.errors import ReplicasUnavailable, StoreAccessDenied, StoreFull
 from shop import tasks
 from shop.checks import URL, count_stored, enqueue_in_every_way, options

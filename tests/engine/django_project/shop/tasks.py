@@ -4,18 +4,13 @@ import asyncio
 import logging
 import os
 
-import django
 from asgiref.sync import sync_to_async
 from django.contrib.auth.models import Group
 from django.db import connection, transaction
+from django.tasks import task
 
 import leaseforge
 from leaseforge.django import task_options
-
-if django.VERSION < (6, 0):
-    from django_tasks import task
-else:
-    from django.tasks import task
 
 
 def query() -> int:

@@ -51,7 +51,7 @@ sentry_sdk.init(
 """
 TASKS = """
 import logging, threading
-import django_tasks
+import django.tasks
 from django.utils.translation import gettext
 from structlog.contextvars import get_contextvars
 from leaseforge import AsyncSteps, Client, Continue, Steps, current_context, task
@@ -94,7 +94,7 @@ def render(place: str):
 @task(queue="store")
 def pack(place: str): note(place)
 
-@django_tasks.task
+@django.tasks.task
 async def mail(): note("django")
 
 @celery.task(name="legacy", bind=True)

@@ -14,7 +14,7 @@ from leaseforge_cli.main import main
 _WITH_TASKS = ("worker", "dev")
 
 
-class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
+class Command(BaseCommand):
     """Passes its arguments to the `leaseforge` command."""
 
     help = "Runs a leaseforge command. `worker` and `dev` run the tasks of all installed apps."

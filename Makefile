@@ -28,8 +28,6 @@ PRODUCT := api auth cli console control engine static templates worker
 PUBLIC_TESTS := $(addprefix tests/,api auth cli console control engine examples releases security worker)
 # These helpers only wrap internal calls, so the previous release's tests get today's.
 INTERNAL_HELPERS := $(addprefix tests/,support/live_queue.py support/sample_calls.py worker/runner.py)
-# The previous release's tests call today's libraries in ways that these have deprecated since.
-OLD_LIBRARY_CALLS := -W ignore::jwt.warnings.RemovedInPyjwt3Warning -W ignore::celery.exceptions.CDeprecationWarning
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # What the tests with the mark `system` need, by the names in .ci/ensure.
@@ -149,14 +147,14 @@ test-newest: .venv/.installed-dev ## try the wheel with the newest packages that
 test-oldest: .venv/.installed-dev ## try the wheel with the oldest packages that pyproject.toml allows
 	LEASEFORGE_TEST_PACKAGES=oldest $(BIN)/pytest tests/contracts/test_wheel.py
 
-test-previous: browser programs ## run the tests of the previous release against this code (RELEASE=d92c90dd)
-	@[ -n "$(RELEASE)" ] || { echo "Name the commit of the release, such as RELEASE=d92c90dd." >&2; exit 2; }
+test-previous: browser programs ## run the tests of the previous release against this code (RELEASE=824cb2de)
+	@[ -n "$(RELEASE)" ] || { echo "Name the commit of the release, such as RELEASE=824cb2de." >&2; exit 2; }
 	rm -rf build/previous && mkdir -p build/previous
 	git archive $(RELEASE) -- . $(addprefix :!,$(PRODUCT)) | tar -x -C build/previous
 	ln -s $(addprefix ../../,$(PRODUCT)) build/previous
 	tar -c $(INTERNAL_HELPERS) | tar -x -C build/previous
 	$(BIN)/python -m tests.releases.imports build/previous
-	cd build/previous && ../../$(BIN)/pytest -m "not soak" $(OLD_LIBRARY_CALLS) --continue-on-collection-errors $(call parallel,$(PROCESSES)) $(PUBLIC_TESTS)
+	cd build/previous && ../../$(BIN)/pytest -m "not soak" --continue-on-collection-errors $(call parallel,$(PROCESSES)) $(PUBLIC_TESTS)
 
 images: ## build the container images of server and worker (ENGINE=podman for another builder)
 	for target in server worker; do \

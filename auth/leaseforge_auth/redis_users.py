@@ -14,8 +14,8 @@ from leaseforge_auth.scripts import SCRIPTS
 
 
 def server_permissions() -> Permissions:
-    """Everything about jobs and accounts. Servers of the previous release need XREAD to start."""
-    commands = library_commands(ENGINE_SCRIPTS) | library_commands(SCRIPTS) | {"xread"}
+    """Everything about jobs and accounts."""
+    commands = library_commands(ENGINE_SCRIPTS) | library_commands(SCRIPTS)
     return Permissions(
         (JOB_KEYS, f"{keys.PREFIX}*"), commands, library_scripts(ENGINE_SCRIPTS, SCRIPTS), JOB_TRANSITIONS
     )

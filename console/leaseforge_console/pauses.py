@@ -13,7 +13,7 @@ _ENDED = "The pause ended in the meantime. Confirm again to start a new one."
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """The pause of a queue, a key or a schedule. `at` is None if an earlier release set it."""
+    """The pause of a queue, a key or a schedule. `at` is None if the pause has no stored note."""
 
     by: str
     at: datetime | None

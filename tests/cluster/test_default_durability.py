@@ -301,7 +301,7 @@ def test_a_list_waits_once_for_each_1000_jobs_and_a_local_batch_never(redis):
 
 
 @pytest.mark.parametrize("options", [{}, {"durability": "auto"}])
-def test_an_encoded_job_leaves_out_the_default_which_1_6_0_cannot_decode(options):
+def test_an_encoded_job_leaves_out_the_default(options):
     job = named_job("echo", **options)
 
     assert b"durability" not in msgspec.json.encode(job)

@@ -1,4 +1,4 @@
-"""Tasks whose outcomes must survive a full Redis, for 1.2.0 too."""
+"""Tasks whose outcomes must survive a full Redis, for the latest release too."""
 
 import json
 import sys

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 from leaseforge import BadInput, Context, Continue, Retry, Steps, task
-from tests.releases.continuing import continue_with
 
 LEDGER = os.open(os.environ["LEDGER"], os.O_WRONLY | os.O_APPEND) if "LEDGER" in os.environ else -1
 FENCES = Path(os.environ.get("LEDGER", "/nonexistent")).with_suffix(".fences")
@@ -190,7 +189,7 @@ def interrupted(ctx: Context, how: str) -> Continue | None:
     if how == "sleep":
         Steps().sleep("nap", 0.01)
     elif how == "continue" and ctx.attempt == 1:
-        return continue_with()
+        return Continue()
     elif how and ctx.attempt == 1:
         raise errors[how]
     note(ctx, "end")

@@ -17,6 +17,7 @@ from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
 from tests.faults.workers import Crew
 from tests.releases.add import checkout
+from tests.releases.dumps import LATEST
 from tests.support.audit import audit_all
 from tests.support.leaseforge_processes import await_worker
 from tests.support.processes import ProcessGroup
@@ -178,7 +179,7 @@ def no_losses(proxy):
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("kills", "release"),
-    [(3, None), *(pytest.param(12, release, marks=pytest.mark.soak) for release in (None, "d92c90dd"))],
+    [(3, None), *(pytest.param(12, release, marks=pytest.mark.soak) for release in (None, LATEST.commit))],
 )
 async def test_jobs_run_in_order(store, redis_url, proxy_and_url, start, ledger, chance, kills, release):
     jobs, losses, (proxy, _) = [], random.Random(chance.random()), proxy_and_url
@@ -227,7 +228,7 @@ async def test_lost_wake_token_returns_with_the_next_sweep(store, redis_url, cre
 
 @pytest.mark.soak
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("release", ["d92c90dd"])
+@pytest.mark.parametrize("release", [LATEST.commit])
 async def test_twelve_workers_at_a_distance_keep_limits_and_order(
     store, redis_url, proxy_and_url, start, ledger, chance
 ):

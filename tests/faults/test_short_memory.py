@@ -1,4 +1,4 @@
-"""Programs, pages and 1.2.0 read the same outcomes after Redis was short of memory."""
+"""Programs, pages and the latest release read the same outcomes after Redis was short of memory."""
 
 import json
 import os
@@ -9,6 +9,7 @@ import sys
 from leaseforge.core.transitions.queue_actions import pause_queue, resume_queue
 from tests.faults.site import a_site
 from tests.releases.add import checkout
+from tests.releases.dumps import LATEST
 from tests.support.leaseforge_processes import ROOT, start_worker
 from tests.support.live_queue import LiveQueue
 from tests.support.memory import fill_to
@@ -77,7 +78,7 @@ async def test_outcomes_stay_whole_at_99_and_101_percent(faulty_server, processe
             page = await site.console.text(f"/console/jobs/{ids[-1]['django_fails']}")
         assert any(queue.job(jobs["celery_fails"]).has_dropped_details for jobs in ids[:EACH])
         after = read_outcomes(url, ids)
-        with checkout("d92c90dd") as (_, env):
+        with checkout(LATEST.commit) as (_, env):
             in_earlier_release = read_outcomes(url, ids, env)
         gate.touch()
 

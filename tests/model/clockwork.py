@@ -77,7 +77,7 @@ local function move_meta(key)
     local raised = tonumber(at) % grid == 0 and unit - lowest_unit or 0
     redis.call('HSET', key, 'tokens', string.format('%.6f', math.floor((tokens + raised) / unit + 0.000001) * unit))
   end
-  move_fields(key, { 'swept_at', 'full_sweep_at', 'new_sweep_at', 'recover_from', 'tokens_at', 'rate_timer_at' })
+  move_fields(key, { 'swept_at', 'full_sweep_at', 'recover_from', 'tokens_at', 'rate_timer_at' })
   if shift ~= 0 and redis.call('HEXISTS', key, 'rolled') == 1 then
     redis.call('HINCRBY', key, 'rolled', text(shift / grid))
   end

@@ -233,7 +233,7 @@ class _Reader:
                 picture.wake = len(value)
 
     def _meta_word(self, name: str, word: str) -> str:
-        if name in ("swept_at", "full_sweep_at", "new_sweep_at", "recover_from", "tokens_at", "rate_timer_at"):
+        if name in ("swept_at", "full_sweep_at", "recover_from", "tokens_at", "rate_timer_at"):
             return str(self._time(word))
         if name == "pause_note":  # its start changes no transition
             return word.partition("\n")[2]

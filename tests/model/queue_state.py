@@ -128,7 +128,6 @@ class QueueState:
             "lease_ms": self.lease_ms or None,
             "swept_at": self.swept_at,
             "full_sweep_at": self.full_sweep_at,
-            "new_sweep_at": self.full_sweep_at,
             "recover_from": self.recover_from,
             "rolled": self.rolled,
             "tokens": None if self.tokens is None else float(self.tokens),

@@ -45,10 +45,7 @@ def trip() -> list:
 def crawl(seen: list[str]):
     if len(seen) == 2:
         return [*seen, RELEASE]
-    request = Continue(payload={"seen": [*seen, RELEASE]}, after=0 if seen else 600)
-    if RELEASE == "old":
-        raise request
-    return request
+    return Continue(payload={"seen": [*seen, RELEASE]}, after=0 if seen else 600)
 """
 
 

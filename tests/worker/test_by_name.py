@@ -3,15 +3,12 @@
 import threading
 
 import pytest
-from msgspec.structs import replace
 
 from leaseforge import Client, Context, Steps, Worker, named_job, task
 from leaseforge.core.queries.task_catalog import read_recent_catalog
-from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.task_options import VersionState
 from tests.support import eventually_sync
 from tests.support.published_tasks import publish
-from tests.support.sample_calls import REPORT
 
 pytestmark = pytest.mark.slow
 
@@ -86,19 +83,6 @@ def test_own_task_wins_over_one_of_the_same_name_in_default(redis_url):
             [job] = eventually_sync(lambda: list(client.jobs("type:apply_event")))
 
     assert job.queue == "events"
-
-
-@pytest.mark.parametrize(
-    ("served", "expected"), [(("default",), "default"), (("other",), "remote"), (("default", "remote"), "remote")]
-)
-def test_worker_that_publishes_nothing_keeps_its_jobs_in_default(sync_store, redis_url, served, expected):
-    """Workers of 1.6.0 only report the names of their tasks."""
-    sync_store.run(register_worker(replace(REPORT, queues=served, types=("remote",))))
-
-    with Client(redis_url) as client, Worker([remote], redis_url=redis_url):
-        eventually_sync(lambda: "remote" in sync_store.run(read_recent_catalog(0)).versions)
-
-        assert client.enqueue("remote", {"account": "Ada"}).queue == expected
 
 
 def test_version_ends_when_its_worker_stops(sync_store, redis_url):

@@ -18,7 +18,7 @@ class RestartRequest(ActionRequest, frozen=True, forbid_unknown_fields=True):
 
 
 class LeaseProgress(Struct, frozen=True):
-    """The last progress of the attempt. `at` is null if the worker is of an older release."""
+    """The last progress of the attempt. `at` is null if no time is stored with it."""
 
     percent: int
     note: str

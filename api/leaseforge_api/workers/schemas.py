@@ -20,7 +20,7 @@ class Worker(Struct, frozen=True):
     """A worker process. `running` has the first 100 of its `running_count` jobs.
 
     `state` is running, quiet (claims no new jobs), stopping or lost (no heartbeats).
-    `recent_completed` and `recent_failed` count its attempts in the last five minutes. Older workers have null.
+    `recent_completed` and `recent_failed` count its attempts in the last five minutes. They are null if unknown.
     """
 
     id: str

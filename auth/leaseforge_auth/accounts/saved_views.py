@@ -113,7 +113,7 @@ def delete_view_call(username: str, view_id: str) -> Call[ResultCode]:
 
 
 def _respell(link_query: str) -> str:
-    """An earlier release may have saved a search that the search field now refuses."""
+    """A stored view can have a search that the search field refuses."""
     search = dict(parse_qsl(link_query)).get("q", "")
     respelled = respell_stored_query(search)
     return link_query if respelled == search else urlencode({"q": respelled})

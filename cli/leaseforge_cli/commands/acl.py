@@ -23,6 +23,8 @@ ROLES = {
 _CONNECT = ("+@connection", "-@dangerous", "-client|tracking", "+cluster|slots", "+cluster|shards")
 # The server works without these, but its system page shows less.
 _SERVER_REPORT = ("+config|get", "+slowlog|get", "+acl|dryrun")
+# A server of 2.0.0 does not start without this, so a deploy and a rollback need it.
+_PREVIOUS_SERVER = ("+xread",)
 
 
 def user_rules() -> Mapping[str, str]:
@@ -52,5 +54,5 @@ def _rules(role: str) -> str:
     needed = ROLES[role]()
     keys = (f"~{pattern}" for pattern in needed.keys)
     commands = (*(f"+{command}" for command in sorted(needed.commands)), *needed.optional_rules)
-    report = _SERVER_REPORT if role == "server" else ()
-    return " ".join(("resetkeys", "resetchannels", *keys, "-@all", *_CONNECT, "+wait", *report, *commands))
+    server = (*_SERVER_REPORT, *_PREVIOUS_SERVER) if role == "server" else ()
+    return " ".join(("resetkeys", "resetchannels", *keys, "-@all", *_CONNECT, "+wait", *server, *commands))

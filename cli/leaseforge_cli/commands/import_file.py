@@ -113,7 +113,7 @@ def _choose_start(job: ExportedJob, status: _Status, warn: Callable[[str], None]
     if status.waits_for == "batch":
         warn("the job does not wait for its batch any more")
         return job.due_at
-    # Earlier releases export the deadline of a step's wait, or the next check of a held job, as `due_at`.
+    # A file can have the deadline of a step's wait, or the next check of a held job, as `due_at`.
     may_have_waited = status.waits_for is msgspec.UNSET and status.state == "scheduled" and (status.attempts or job.key)
     if may_have_waited and is_future(job.due_at) and job.due_at != status.scheduled_at:
         warn('the job runs at once, because due_at may be the deadline of a wait; to keep it, add "waits_for": null')

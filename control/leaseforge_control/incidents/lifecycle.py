@@ -30,7 +30,7 @@ def advance(record: IncidentRecord, incident: Incident | None, now: datetime) ->
         incident=incident,
         cleared_at=None,
         was_critical=record.was_critical or before.incident.is_critical,
-        # Marks of 1.6.0 name no errors.
+        # A stored mark can lack `known_kinds`.
         known_kinds=record.known_kinds or (before.incident.error_kinds if record.known_by else ()),
     )
     return record if record.is_known else _realert_if_due(before, record, now)
@@ -76,7 +76,7 @@ def _realert_if_due(before: IncidentRecord, record: IncidentRecord, now: datetim
     if before.is_muted:
         return realert(record, record.due_reason, now)
     has_returned = before.cleared_at is not None
-    # Records of 1.6.0 name no events.
+    # A stored record can lack `events`.
     has_new_event = bool(before.incident.events) and not set(record.incident.events) <= set(before.incident.events)
     if has_returned or has_new_event:
         record = replace(record, due_reason="It has returned." if has_returned else "It has happened again.")

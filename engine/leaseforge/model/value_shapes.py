@@ -45,7 +45,7 @@ _NAMES: dict[str, Any] = {each.__name__: each for each in (*_SIMPLE.values(), li
 }
 _LIMITS = ("gt", "ge", "lt", "le", "min_length", "max_length", "tz")
 _UNKNOWN_CLASS = str | int | float | bool | list[Any] | dict[str, Any]
-"""Earlier releases stored only the name of a class. Its values can be anything but null."""
+"""A step without `value_shape` has only the name of a class. Its values can be anything but null."""
 
 
 def write_shape(annotation: Any, name: str) -> str:

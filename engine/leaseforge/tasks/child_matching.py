@@ -53,7 +53,7 @@ def match_children(children: Sequence[Child], jobs: Sequence[NewJob], code: str)
         digests = _digest_items(jobs, [_read_payload(job) for job in jobs], items.fields)
         by_item = _match_digests(unused, [digest for digest, match in zip(digests, matches, strict=True) if not match])
         matches = [match or next(by_item) for match in matches]
-    # The children of 1.6.0 have no items.
+    # A stored map can lack `items`.
     is_rewritten = items is None or items.code != code
     return children if is_rewritten and not any(matches) and len(children) == len(jobs) else matches
 

@@ -15,6 +15,7 @@ from tests.api.bulk import working_tasks as tasks
 from tests.api.bulk.working_site import QUEUES, Site
 from tests.engine.features.journal.conftest import execute
 from tests.releases.add import checkout
+from tests.releases.dumps import LATEST
 from tests.support import eventually_sync
 from tests.support.audit import audit_all
 from tests.support.leaseforge_processes import LEASEFORGE, start_api_server, start_worker
@@ -200,14 +201,14 @@ def test_lines_keep_their_order_and_only_matching_jobs_change(run, actions):
 
 @pytest.fixture
 def earlier(tmp_path_factory):
-    """Starts processes, with the environment of 1.6.0. Forked processes would have today's code."""
-    with checkout("d92c90dd") as (_, env), ProcessGroup(tmp_path_factory.mktemp("earlier")) as start:
+    """Starts processes, with the environment of the latest release. Forked processes would have today's code."""
+    with checkout(LATEST.commit) as (_, env), ProcessGroup(tmp_path_factory.mktemp("earlier")) as start:
         yield start, {"PYTHONPATH": env["PYTHONPATH"]}
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(900)
-def test_the_same_beside_a_server_and_a_worker_of_1_6_0(run, earlier):
+def test_the_same_beside_a_server_and_a_worker_of_the_latest_release(run, earlier):
     start, env = earlier
 
     run(60, {}, env, start=start)

@@ -7,8 +7,7 @@ import asyncio
 import os
 from pathlib import Path
 
-from leaseforge import AsyncSteps, PermanentFailure, Retry, StepFailed, current_context, task
-from tests.releases.continuing import continue_with
+from leaseforge import AsyncSteps, Continue, PermanentFailure, Retry, StepFailed, current_context, task
 
 HOUR = 3600
 
@@ -40,7 +39,7 @@ async def wait_for(flag):
 async def pages(page: int = 1):
     if page < 3:
         note("pages", page)
-        return continue_with(payload={"page": page + 1})
+        return Continue(payload={"page": page + 1})
     finish("pages")
 
 
@@ -93,7 +92,7 @@ async def blocker():
 @task(queue="main")
 async def runaway(page: int = 1):
     note("runaway", page)
-    return continue_with(payload={"page": page + 1})
+    return Continue(payload={"page": page + 1})
 
 
 @task(queue="side")
@@ -132,13 +131,13 @@ async def slow_event(key: str, number: int, part: int = 1):
     if number % 7 == 0 and current_context().attempt == 1:
         raise ConnectionError("down")
     if number % 5 == 0 and part == 1:
-        return continue_with(payload={"key": key, "number": number, "part": 2})
+        return Continue(payload={"key": key, "number": number, "part": 2})
 
 
 @task(queue="main")
 async def long_import(page: int = 1):
     if not is_set("gate"):
-        return continue_with(payload={"page": page + 1}, after=0.2)
+        return Continue(payload={"page": page + 1}, after=0.2)
 
 
 @task(queue="main", max_attempts=0, retry_delay=0.2, max_retry_delay=0.2)

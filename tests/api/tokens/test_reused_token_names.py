@@ -71,7 +71,7 @@ async def test_name_ends_with_the_token_that_works_longest(
     assert (await client.post("/api/tokens", json=SHOP, headers=admin)).status_code == status
 
 
-async def test_token_of_1_6_0_is_rotated_after_its_expiry(client, store, admin, redis_client):
+async def test_token_without_a_stored_end_is_rotated_after_its_expiry(client, store, admin, redis_client):
     shop = {"name": "shop", "kind": "service", "role": "producer"}
     old = await make(client, admin, **shop)
     job_id = await run_job(client, store, shown(old))

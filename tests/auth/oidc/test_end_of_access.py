@@ -1,4 +1,4 @@
-"""Each cell of the table on the security page: the ways to end access against the ways in, also beside 1.6.0."""
+"""Each cell of the table on the security page: the ways to end access against the ways in, also beside 2.0.0."""
 
 import json
 import re
@@ -57,7 +57,7 @@ async def site(store, fake_of_module):
 
 @pytest.fixture(scope="module")
 def old_url(redis_url, tmp_path_factory):
-    """A server of 1.6.0. It has no provider, and shares the sessions and tokens of single sign-on through Redis."""
+    """A server of the latest release. It has no provider, and shares sessions and tokens through Redis."""
     with checkout(LATEST.commit) as (_, env), ProcessGroup(tmp_path_factory.mktemp("old")) as start:
         path = {"PYTHONPATH": env["PYTHONPATH"]}
         yield start_api_server(start, redis_url, env=path, AUTH_SECRET=SECRET, ADMIN_PASSWORD="").url
@@ -136,11 +136,6 @@ async def change_ada(client, method, path, body):
     (await client.request(method, f"/api/users/{ADA}{path}", json=body, headers=root)).raise_for_status()
 
 
-def expected(action, checker):
-    """A server of 1.6.0 does not look at the creator of a service token."""
-    return TABLE[action] | ({"service token manages": "works"} if checker == "old" else {})
-
-
 def test_each_row_of_the_table_has_a_test():
     assert list(TABLE) == [*REQUESTS, FROM_SETTINGS, AT_PROVIDER]
 
@@ -155,7 +150,7 @@ async def test_an_administrator_ends_access(servers, store, action, releases):
 
     await change_ada(servers[ender], *REQUESTS[action])
 
-    assert await ada.try_all(servers[checker]) == expected(action, checker)
+    assert await ada.try_all(servers[checker]) == TABLE[action]
 
 
 @pytest.mark.parametrize("issuer", ["new", "old"])
@@ -165,8 +160,7 @@ async def test_a_start_without_the_entry_ends_access(servers, serve, fake, store
 
     await serve(fake, {"LEASEFORGE_USERS": "[]"})
 
-    assert await ada.try_all(servers["new"]) == TABLE[FROM_SETTINGS]
-    assert await ada.try_all(servers["old"]) == expected(FROM_SETTINGS, "old") | {"personal token": "no permissions"}
+    assert [await ada.try_all(servers[checker]) for checker in ("new", "old")] == [TABLE[FROM_SETTINGS]] * 2
 
 
 @pytest.mark.parametrize(("password", "tokens"), [(PASSWORD, "works"), ("violet ladder tractor", "ends")])
@@ -186,7 +180,7 @@ async def test_an_entry_that_returns_gets_its_tokens_only_with_the_same_password
 
 @pytest.mark.parametrize(("issuer", "checker"), [("new", "new"), ("old", "new"), ("new", "old")])
 async def test_access_runs_out_after_a_removal_at_the_provider(servers, site, fake, redis_url, issuer, checker):
-    """The provider tells nobody. The account has a password, as 1.6.0 allowed."""
+    """The provider tells nobody. The stored account also has a password."""
     browser, _ = await enter(site, fake, groups=["admins"])
     access = {"Authorization": (await log_in_program(site, fake, groups=["admins"])).headers["Authorization"]}
     ada, client = await Credentials.with_tokens(servers[issuer], take_session(browser.client), access), servers[checker]
@@ -206,7 +200,7 @@ async def test_access_runs_out_after_a_removal_at_the_provider(servers, site, fa
         return await ada.try_all(client)
 
     limits = {"ends": 0, "within 12 hours": 12 * HOUR_S, "within 7 days": 7 * DAY_S, "within 30 days": 30 * DAY_S}
-    row = expected(AT_PROVIDER, checker) | ({"password": "works"} if checker == "old" else {})
+    row = TABLE[AT_PROVIDER]
     for seconds in (limit + margin for limit in limits.values() if limit for margin in (-HOUR_S, 1)):
         states = {way: "ends" if seconds > limits.get(cell, seconds) else "works" for way, cell in row.items()}
         assert await try_after(seconds) == states
@@ -221,8 +215,19 @@ async def test_enabling_an_account_brings_no_token_back(servers, store, action, 
 
     await change_ada(servers["new"], "PATCH", "", undo)
 
-    for checker, client in servers.items():
-        assert await ada.try_all(client) == expected(action, checker) | {"password": "works"}
+    for client in (servers["new"], servers["old"]):
+        assert await ada.try_all(client) == TABLE[action] | {"password": "works"}
+
+
+async def test_enabling_an_account_that_is_stored_with_its_tokens_brings_none_back(servers, store, redis_url):
+    await add_ada(store)
+    ada = await Credentials.of_password(servers["new"])
+    with raw_client(redis_url) as raw:
+        raw.hset(keys.account(ADA), "disabled", 1)
+
+    await change_ada(servers["new"], "PATCH", "", {"disabled": False})
+
+    assert await ada.try_all(servers["new"]) == TABLE["Disable"] | {"password": "works"}
 
 
 async def test_tokens_stay_revoked_if_the_old_release_enables_the_account(servers, store):
@@ -267,7 +272,7 @@ async def test_ended_tokens_leave_the_lists_and_free_their_names(servers, store,
     created = await visitor.submit("/console/account/tokens/new", name="x", role="viewer", lifetime=str(7 * DAY_S))
 
     assert [token["kind"] for token in listed["items"]] == ["service"]
-    assert listed["total"] == 1 or ender == "old"
+    assert listed["total"] == 1
     assert created.status_code == 201
     with raw_client(redis_url) as raw:
         assert len(raw.keys(keys.api_token("*"))) == 2
@@ -324,7 +329,7 @@ async def test_replacements_end_like_the_other_tokens_of_their_creator(servers, 
 
     await change_ada(client, *REQUESTS[action])
 
-    assert await ada.try_all(servers[checker]) == expected(action, checker)
+    assert await ada.try_all(servers[checker]) == TABLE[action]
 
 
 @pytest.mark.parametrize("is_form", [False, True])

@@ -233,7 +233,7 @@ async def test_a_viewer_cannot_edit(visit: Callable[[Role], Any], store: Store) 
     assert (await job_of(store, job_id)).payload == PAYLOAD
 
 
-async def test_editor_of_1_6_0_cannot_put_one_secret_in_place_of_another(operator, store):
+async def test_editor_with_other_placeholders_cannot_put_one_secret_in_place_of_another(operator, store):
     payload = b'{"url": "https://ada:hunter2@example.org", "password": "swordfish"}'
     job_id = await dead_job(store, payload)
     path = f"/console/jobs/{job_id}/edit"

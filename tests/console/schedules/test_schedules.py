@@ -13,7 +13,6 @@ from leaseforge.features.schedules.actions import (
 from leaseforge.model.schedule import Schedule
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge_console.edits import fingerprint
 from tests.api.support import report_worker
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.support.raw_client import raw_client
@@ -235,14 +234,3 @@ async def test_next_runs_leave_out_a_skipped_run(operator, store):
     upcoming = (await operator.text(PAGE)).partition("Next runs")[2].partition("Unfinished job")[0]
 
     assert [str(at.year) in upcoming for at in (first, second, third)] == [True, False, True]
-
-
-async def test_form_of_1_6_0_saves_and_keeps_key_and_cost(operator, store):
-    await operator.submit(NEW, **FORM, key="acme", cost="7")
-    old_fields = ("name", "queue", "type", "payload", "cron", "every", "jitter", "timezone", "overlap", "missed")
-    seen = fingerprint({name: FORM.get(name, "") for name in old_fields} | {"payload": "null"})
-
-    answer = await operator.post(f"{PAGE}/edit", FORM, seen=seen, payload="null", cron="0 4 * * *")
-
-    info = await store.run(get_schedule(NAME))
-    assert (answer.status_code, info.when.cron, info.job.key, info.job.cost) == (303, "0 4 * * *", "acme", 7)

@@ -231,7 +231,7 @@ class WorkerProcess:
         with suppress(OSError):
             if start := await reader.readline():
                 drain_s, _, redis_url = start.decode().strip().partition(" ")
-                self.has_started, self.drain_s, self._redis_url = True, float(drain_s or 0), Secret(redis_url)
+                self.has_started, self.drain_s, self._redis_url = True, float(drain_s), Secret(redis_url)
                 self._on_started()
             while chunk := await reader.read(65_536):
                 self.silent_s = 0.0

@@ -235,9 +235,8 @@ class ProcessSupervisor:
         """Stores the cause for the console. If Redis is unavailable, only the log has it."""
         if end.pid is None or not end.has_started:
             return
-        url = end.redis_url or self._settings.redis_url  # after a rollback, a process of 1.6.0 reports none
         with suppress(StoreError, TimeoutError):
-            async with connect(url, retry_s=0.0) as store, asyncio.timeout(_RECORD_TIMEOUT_S):
+            async with connect(end.redis_url, retry_s=0.0) as store, asyncio.timeout(_RECORD_TIMEOUT_S):
                 await store.run(record_crash(socket.gethostname(), end.pid, end.status, end.last_log))
 
     async def _run_once(self, process: WorkerProcess) -> ProcessExit:

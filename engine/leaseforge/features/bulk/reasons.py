@@ -25,7 +25,7 @@ RUNNING_ADVICE = "This action changes a job only between two attempts. Pause the
 def describe_skips(changed: int, by_reason: Mapping[str, int], gone: int) -> dict[str, int]:
     """Returns the number of skipped jobs for each reason that occurred."""
     skips = {_SKIPS.get(reason, reason): count for reason, count in by_reason.items()}
-    # Operations stored by 1.1.0 have no reasons.
+    # A stored operation can count skipped jobs without their reasons.
     skips["changed in the meantime"] = changed - sum(by_reason.values())
     skips["no longer there, may have run"] = gone
     return {reason: count for reason, count in skips.items() if count > 0}

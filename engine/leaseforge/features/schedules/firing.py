@@ -39,7 +39,7 @@ def fire_due(queue: str, name: str, *, is_declared_here: bool, own_times: Schedu
     latest_ms, skipped = latest_due_time(info.when, name, due_ms, now_ms), _skipped_times(info)
     while latest_ms in skipped and latest_ms > due_ms:
         latest_ms = latest_due_time(info.when, name, due_ms, latest_ms - 1)
-    if latest_ms in skipped:  # a process of 1.6.0 has made it due again
+    if latest_ms in skipped:  # the stored due time is a skipped one
         yield from write_call(queue, name, stored.rev, next_due_time(info, now_ms), {})
         return "conflict"
     earlier = takewhile(lambda ms: ms < latest_ms, chain([due_ms], run_times(info, due_ms)))

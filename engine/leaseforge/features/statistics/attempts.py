@@ -21,7 +21,7 @@ class Attempts:
     """The recent attempts of one job type. `trend` has the errors of every 10 seconds, oldest first.
 
     Errors are the failures that had an exception or a timeout. `total` also counts polls, snoozes and waits at steps.
-    Workers of earlier releases count no errors. `dead` counts the jobs that died. `completions` is like `trend`.
+    A bucket without `errored` adds none. `dead` counts the jobs that died. `completions` is like `trend`.
     """
 
     trend: tuple[int, ...] = ()

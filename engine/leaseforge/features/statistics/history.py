@@ -29,9 +29,9 @@ SERIES = ("enqueued", "completed", "failed", "retried", "dead", "recovered", "fe
 DURATION_CLASSES = 128
 """Four classes for each doubling, so that a slowdown of 20% is visible."""
 _UNFINISHED = "u"
-"""Marks the class of a run time in settle.lua. Servers of 1.6.0 skip such a field."""
+"""Marks the class of a run time in settle.lua."""
 _WIDE_WAIT_CLASSES = 32
-"""Stored waits below this class have one class for each doubling. Earlier releases store all waits that way."""
+"""Stored waits below this class have one class for each doubling. A stored bucket can have all its waits that way."""
 DAY_S = 86_400
 WEEK_S = 7 * DAY_S
 
@@ -72,7 +72,7 @@ class Point:
     fenced: int
     expired: int = 0
     polled: int = 0
-    """The part of `failed` in which the task only asked for another attempt. Earlier releases do not count it."""
+    """The part of `failed` in which the task only asked for another attempt. 0 for a bucket without `polled`."""
 
     @property
     def errored(self) -> int:

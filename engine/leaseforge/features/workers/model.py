@@ -105,15 +105,13 @@ class WorkerReport(msgspec.Struct, frozen=True):
     last_log: str = ""
     abandoned: tuple[ReportedJob, ...] = ()
     abandoned_count: int = 0
-    can_inspect: bool = False
-    """Servers of 1.6.0 ask a worker for stacks only if it reports True."""
     signatures: str = ""
     has_all_queues: bool = False
     """True if it also takes queues that are newer than this report."""
     quiet_until_ms: int = 0
     """When a quiet worker resumes, as Unix time. 0 if it waits for a command."""
     attempts: RecentAttempts | None = None
-    """None in the stored reports of earlier releases."""
+    """None if the stored report has no `attempts`."""
     has_strict_order: bool = False
     """True if it claims from a queue only while the earlier ones in `queues` are empty."""
 

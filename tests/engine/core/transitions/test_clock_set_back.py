@@ -9,7 +9,7 @@ from leaseforge.store.leader import elect_leader
 from tests.support.live_queue import LEASE_MS, LiveQueue
 
 HOUR_MS = 3_600_000
-META_TIMES = ("swept_at", "full_sweep_at", "new_sweep_at", "recover_from", "tokens_at", "check_at")
+META_TIMES = ("swept_at", "full_sweep_at", "recover_from", "tokens_at", "check_at")
 
 
 def set_clock_back(queue: LiveQueue, by_ms: int = HOUR_MS) -> None:

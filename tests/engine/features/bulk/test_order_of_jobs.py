@@ -256,16 +256,3 @@ def test_long_line_is_sorted_in_several_rounds_and_cut_at_the_limit(live_queue, 
     counted = runner.collect(operation, most=1100)
 
     assert (runner.chosen(operation), counted.is_cut) == (ids[:1100], True)
-
-
-def test_count_of_a_removal_that_1_2_0_has_begun_to_sort_starts_again(live_queue, runner):
-    ids = live_queue.add_many(150, **ORDERED)
-    operation = runner.create("delete")
-    runner.step(operation)
-    progress = live_queue.key(f"bulk:{operation.id}")
-    live_queue.raw.hset(progress, "source", -1)
-    live_queue.raw.zadd(f"{progress}:sorted", {f"any line{0:016}{ids[0]} 1.1": 0})
-
-    counted = runner.collect(operation)
-
-    assert (runner.chosen(operation), counted.counts.ordered) == (ids[::-1], 150)

@@ -322,7 +322,7 @@ def test_skipped_run_stays_skipped_after_a_deploy(timeline: Timeline) -> None:
     assert [timeline.fire(), timeline.fire()] == ["conflict", "enqueued"]
 
 
-@pytest.mark.parametrize("detour", ["pause", "pause with an end", "edit", "deploy", "resume by 1.6.0"])
+@pytest.mark.parametrize("detour", ["pause", "pause with an end", "edit", "deploy", "stored as due"])
 def test_skipped_run_does_not_come_back(timeline, detour):
     define = timeline.declare if detour == "deploy" else timeline.save
     define()
@@ -333,7 +333,7 @@ def test_skipped_run_does_not_come_back(timeline, detour):
         timeline.run(actions.resume_schedule(NAME))
     elif detour == "pause with an end":
         timeline.run(actions.pause_schedule(NAME, until=START + HOUR / 2))
-    elif detour == "resume by 1.6.0":
+    elif detour == "stored as due":
         due_ms = int((START + HOUR).timestamp() * 1000)
         timeline.send(calls.write_call(timeline.line.name, NAME, timeline.info().rev, due_ms, {}))
     else:
@@ -424,7 +424,7 @@ def test_a_definition_with_a_cost_equals_the_one_that_is_read_back():
     assert pack_definition(job, when) == pack_definition(replace(job, cost=5.0), when)
 
 
-def test_a_definition_has_the_bytes_that_release_1_6_0_writes():
+def test_a_definition_keeps_its_stored_bytes():
     packed = pack_definition(named_job("report", {"day": 1}, queue="mail", max_attempts=3), Schedule(every=60))
 
     assert sha256(packed).hexdigest() == "e8ed7d94f99520ce807ca9e6d6fdf31f195a3e7d72ee5ecd6b203c6ba05a35ec"

@@ -78,7 +78,7 @@ local function save_keys(meta, keys)
   for key in pairs(keys.held) do
     count_held(key)
     may_have_room = may_have_room or keys.returned[key]
-    -- The first job may be held too, for example if an earlier release has ended the one before it.
+    -- The first job may be held too, for example if the one before it has ended without leaving the line.
     if keys.firsts[key] ~= nil or keys.returned[key] then
       set_key_timer(key, NOW)
     end

@@ -43,7 +43,7 @@ local function erase_messages(id, group)
   for _, each in ipairs(groups_of_job[id] or {}) do
     replace_message(each)
   end
-  -- 1.6.0 does not store whose message a group shows.
+  -- A group without an entry in `error:jobs` may show this job's message.
   if group and not job_of_group[group] then
     replace_message(group)
   end

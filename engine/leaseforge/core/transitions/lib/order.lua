@@ -2,10 +2,10 @@
 -- Only keeping the key's slot would let delays and priorities reorder jobs.
 --
 -- The field `order` is a job's number in the line: the time of its enqueue in us, so that it stays valid after a move or
--- a restore from the journal. Earlier releases do not update the line, so a claim repairs it.
+-- a restore from the journal. A stored line can have ended jobs, so a claim repairs it.
 -- uses records, settings
 
--- No key has a line break. These names start with `slots:`, which the Redis users of earlier releases may write.
+-- No key has a line break, so these names differ from those of slots.
 local function line_key(key)
   return PREFIX .. 'slots:' .. key .. '\norder'
 end
@@ -30,7 +30,7 @@ local function join_line(id, key, order)
   return order
 end
 
--- Returns the id at the front of the line or nil. An earlier release may have ended that job.
+-- Returns the id at the front of the line or nil. That job may have ended.
 local function peek_line(key)
   return ignore_damage(redis.pcall('ZRANGE', line_key(key), 0, 0))[1]
 end

@@ -1,7 +1,7 @@
 -- The note on the pause of a queue or a key: its start, user and reason, on three lines.
 -- uses records
 
--- Returns the start of a pause or 0, and its reason. Earlier releases resume and pause without changing the note, so it
+-- Returns the start of a pause or 0, and its reason. A stored note can be left from an earlier pause, so it
 -- counts only if it names the `user` of the pause.
 local function read_pause_note(note, user)
   local at, author, reason = string.match(note or '', '^(%d+)\n([^\n]*)\n(.*)$')

@@ -29,7 +29,7 @@ local function wait_for_token(bucket, rate)
 end
 
 -- Returns whether a queue is in debt: a job's cost has emptied the bucket, and the next one waits a second or more.
--- A debt that a release before 1.2.0 has stored names no job.
+-- A stored debt can be a negative bucket without the job that caused it.
 local function is_in_debt(bucket, rate)
   return (bucket < 0 or read_debt(read_meta())[1] ~= nil) and wait_for_token(bucket, rate) >= 1000
 end

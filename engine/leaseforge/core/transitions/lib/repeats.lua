@@ -17,7 +17,7 @@ local function is_repeat(extra, first_hash, seen_in_call)
 end
 
 -- Keeps the keys of lists and of single jobs apart. The first to use a digest leaves its mark between hash and id, and
--- the other kind gets a second name. Earlier releases skip that character and write a space, which fits both kinds.
+-- the other kind gets a second name. An entry with a space in place of the mark fits both kinds.
 local function choose_idem(extra)
   local second = extra.idem .. extra.idem_mark
   local mark = string.sub(redis.call('GET', PREFIX .. 'idem:' .. extra.idem) or '', 65, 65)

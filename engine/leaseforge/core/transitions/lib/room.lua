@@ -1,7 +1,7 @@
 -- Frees memory in a queue while Redis is short of it: first details, and as a last resort the oldest completed jobs.
 --
 -- It takes only what exceeds the allowance (lib/removal.lua). Sizes are estimated from a random sample. That needs no
--- index, and also finds what older releases have stored.
+-- index.
 -- uses journal, details, removal
 
 local SAMPLE = 100

@@ -88,7 +88,7 @@ local function unlist_returned(key, id, held_seq)
   return held_seq and redis.pcall('ZREM', returned_key(key), ready_member(held_seq, id)) == 1
 end
 
--- Returns whether returned jobs of a key wait in `ready`. Earlier releases do not update the list, so this repairs it.
+-- Returns whether returned jobs of a key wait in `ready`. It removes the entries of jobs that have left.
 local function has_returned(K, key)
   for _ = 1, 100 do
     local entry, score = unpack(ignore_damage(redis.pcall('ZRANGE', returned_key(key), 0, 0, 'WITHSCORES')))

@@ -3,7 +3,7 @@
 ALTER TABLE leaseforge.cursors ADD COLUMN dead_coverage text NOT NULL DEFAULT 'gap';
 
 -- The dead jobs that Redis has. Only these are restored, and they outlast the journal's retention.
--- Triggers maintain this table and `dead_coverage`, so that both stay right with a writer of 1.6.0.
+-- Triggers maintain this table and `dead_coverage`, so that a writer need not know them.
 CREATE TABLE leaseforge.dead_jobs (
     queue   text        NOT NULL,
     id      uuid        NOT NULL,

@@ -1,5 +1,5 @@
 -- The values of a job's search fields, such as `order:4711`. They come from `record`, so that an index on this
--- function also covers old rows, and rows from a writer of 1.6.0. migrate.py builds that index.
+-- function also covers the rows that exist. migrate.py builds that index.
 -- `record` is a msgpack map from short strings to bytes. A damaged one has no values.
 CREATE FUNCTION leaseforge.search_values(record bytea) RETURNS text[] LANGUAGE plpgsql IMMUTABLE STRICT COST 1000 AS $$
 DECLARE

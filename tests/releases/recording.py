@@ -217,6 +217,25 @@ class Recording:
         self.wait(f"/api/jobs/{jobs['pages']}", lambda job: job["payload"] == {"pages": [1, 2]})
         self.wait(f"/api/jobs/{jobs['costly']}", lambda job: job["status"] == "completed")
 
+    def add_typed_values(self, env: Mapping[str, str]) -> None:
+        """Needs a worker for the queue `values`."""
+        jobs = self.facts["jobs"]
+        jobs |= json.loads(subprocess.check_output([sys.executable, "-m", "release_values"], env=env))
+        self.wait(f"/api/jobs/{jobs['bill-all']}/steps", lambda steps: len(steps["items"]) == 5)
+        self.wait(f"/api/jobs/{jobs['celery-progress']}", lambda job: job["status"] == "retrying")
+        self.wait("/api/queues/values", lambda queue: queue["counts"]["ready"] + queue["counts"]["running"] == 0)
+
+    def add_reused_names(self) -> None:
+        """Adds a second account with one name, a revoked service token, and a token with a role and permissions."""
+        account = {"username": "twice", "roles": ["viewer"], "password": PASSWORD}
+        self.send("POST", "/api/users", account)
+        self.send("DELETE", "/api/users/twice")
+        self.send("POST", "/api/users", account)
+        ended = self.send("POST", "/api/tokens", {"name": "ended", "kind": "service", "role": "producer"})
+        self.send("DELETE", f"/api/tokens/{ended['id']}")
+        both = {"name": "both", "kind": "service", "role": "viewer", "permissions": ["queues:write"]}
+        self.facts["mixed_token"] = self.send("POST", "/api/tokens", both | {"expires_in_seconds": None})["token"]
+
     def add_limited_accounts(self) -> None:
         account = {"roles": ["operator"], "password": PASSWORD}
         self.send("POST", "/api/users", account | {"username": "mia", "queues": ["mail"]})

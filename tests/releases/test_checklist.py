@@ -1,4 +1,4 @@
-"""The checks of upgrading.md find the mistakes of a program that was written for the latest release."""
+"""The checks of upgrading-from-1.md find the mistakes of a program that was written for 1.6.0."""
 
 import os
 import re
@@ -10,14 +10,12 @@ from pathlib import Path
 import pytest
 
 from leaseforge import Client
-from tests.releases.add import checkout
-from tests.releases.dumps import LATEST
 from tests.support.docs import ROOT, sources
-from tests.support.leaseforge_processes import start_api_server, start_worker
+from tests.support.leaseforge_processes import start_worker
 from tests.support.processes import ProcessGroup
 
-PAGE = (ROOT / "docs/upgrading.md").read_text("utf-8")
-LOG_SEARCH, CODE_SEARCH, ANNOTATIONS, TRIAL_START, OLD_NAMES = sources("upgrading.md", "sh")
+PAGE = (ROOT / "docs/upgrading-from-1.md").read_text("utf-8")
+LOG_SEARCH, CODE_SEARCH, ANNOTATIONS, TRIAL_START, OLD_NAMES = sources("upgrading-from-1.md", "sh")
 
 TASKS = """
 from dataclasses import dataclass
@@ -161,12 +159,6 @@ def project(tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.fixture
-def old_environment(project):
-    with checkout(LATEST.commit) as (_, env):
-        yield {"PYTHONPATH": f"{project}:{env['PYTHONPATH']}"}
-
-
 def run(command: str, folder: Path, **variables: str) -> str:
     env = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"} | variables
     return subprocess.check_output(["sh", "-ec", command], cwd=folder, env=env, text=True, timeout=120)
@@ -204,23 +196,6 @@ def test_only_imprecise_annotations_are_listed(project):
 
 
 @pytest.mark.slow
-def test_log_search_finds_each_warning_of_the_latest_release(project, old_environment, redis_url):
-    with ProcessGroup(project) as start:
-        default = start_worker(start, redis_url, "shop_tasks", "--queues", "default", env=old_environment)
-        run("python shop.py >app.out 2>&1", project, LEASEFORGE_REDIS_URL=redis_url, **old_environment)
-        default.end()
-        billing = start_worker(start, redis_url, "shop_tasks", "--queues", "billing", env=old_environment)
-        server = start_api_server(start, redis_url, env=old_environment)
-        with server.client(server.login()) as http:
-            http.post("/api/jobs", json={"type": "charge", "backoff": {"kind": "fixed"}}).raise_for_status()
-        server.process.end()
-        logs = [default.output(), billing.output(), server.process.output(), (project / "app.out").read_text()]
-    (project / "all.log").write_text("".join(logs))
-
-    assert found_terms(LOG_SEARCH, project) == search_terms(LOG_SEARCH)
-
-
-@pytest.mark.slow
 def test_trial_start_names_the_fix_or_starts(project, redis_url):
     _, _, _, _, *options = shlex.split(TRIAL_START)
     env = {"PYTHONPATH": str(project)}
@@ -234,21 +209,15 @@ def test_trial_start_names_the_fix_or_starts(project, redis_url):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("release", "wrong", "right", "reason"),
-    [("old", "return", "raise", "bad_result"), ("new", "raise", "return", "bad_continue")],
-)
-def test_job_with_the_other_continue_is_dead_until_its_retry(
-    project, old_environment, redis_url, release, wrong, right, reason
-):
-    env = old_environment if release == "old" else {"PYTHONPATH": str(project)}
+def test_job_that_raises_continue_is_dead_until_its_retry(project, redis_url):
+    env = {"PYTHONPATH": str(project)}
     [query] = re.findall(r"jobs bulk retry '(.+)'", PAGE)
     with ProcessGroup(project) as start, Client(redis_url) as client:
         job = client.enqueue("crawl", {"page": 1})
-        with start_worker(start, redis_url, "pages", env=env | {"STATEMENT": wrong}):
-            assert client.wait(job, timeout=60).reason == reason
+        with start_worker(start, redis_url, "pages", env=env | {"STATEMENT": "raise"}):
+            assert client.wait(job, timeout=60).reason == "bad_continue"
 
-        start_worker(start, redis_url, "pages", env=env | {"STATEMENT": right})
+        start_worker(start, redis_url, "pages", env=env | {"STATEMENT": "return"})
         for dead in client.jobs(query):
             client.retry(dead.id)
 

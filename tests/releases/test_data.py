@@ -161,6 +161,16 @@ def test_limited_and_ended_accounts_get_no_further(upgraded):
     assert [login.status_code for login in logins] == [200, 401]
 
 
+def test_token_with_a_role_and_permissions_keeps_both(upgraded):
+    if "mixed_token" not in upgraded.facts:
+        assert "both" not in [token["name"] for token in upgraded.responses["/api/tokens?user=*"]["items"]]
+        return
+    with upgraded.server.client({"Authorization": f"Bearer {upgraded.facts['mixed_token']}"}) as http:
+        answers = [http.get("/api/workers"), http.post("/api/queues/billing/resume"), http.get("/api/users")]
+
+    assert [answer.status_code for answer in answers] == [200, 200, 403]
+
+
 def test_alert_rules_keep_their_destination(upgraded):
     settings = ServerSettings.read({"LEASEFORGE_REDIS_URL": upgraded.redis_url, "LEASEFORGE_AUTH_SECRET": SECRET})
 

@@ -1,5 +1,6 @@
 """A server and a worker of the latest release work beside today's, and take over again after a rollback."""
 
+import re
 import subprocess
 import sys
 from dataclasses import dataclass
@@ -8,6 +9,7 @@ import httpx
 import pytest
 
 from leaseforge import Client
+from leaseforge_cli.commands.acl import user_rules
 from tests.releases.add import checkout
 from tests.releases.dumps import LATEST
 from tests.support import Process, eventually_sync
@@ -133,6 +135,25 @@ def test_other_release_continues_workflows_pages_and_a_bulk_operation(deploy, re
         assert client.result(trip, timeout=60) == [first, "now", second]
         assert client.result(crawl, timeout=60) == [first, second, second]
         eventually_sync(lambda: after.http.get(operation).json()["counts"]["done"] == 1, within_s=60)
+
+
+@pytest.mark.one_server
+def test_latest_release_starts_as_the_redis_users_of_today(redis_url, tmp_path):
+    """An old process can restart during a deploy, and a rollback keeps the ACL file."""
+    with raw_client(redis_url) as raw, checkout(LATEST.commit) as (_, env), ProcessGroup(tmp_path) as start:
+        for name, rules in user_rules().items():
+            raw.execute_command("ACL", "SETUSER", name, "on", "nopass", *rules.split())
+        urls = [re.sub("//(.*@)?", f"//leaseforge-{role}:any@", redis_url) for role in ("server", "worker")]
+        try:
+            server = start_api_server(start, urls[0], env={"PYTHONPATH": env["PYTHONPATH"]})
+            with start_worker(start, urls[1], "--demo", env={"PYTHONPATH": env["PYTHONPATH"]}):
+                with server.client(server.login()) as http:
+                    job = http.post("/api/jobs", json={"type": "echo", "payload": 7}).raise_for_status().json()
+
+                with Client(redis_url) as client:
+                    assert client.result(job["id"], timeout=60) == 7
+        finally:
+            raw.acl_deluser(*user_rules())
 
 
 def test_latest_release_can_import_the_programs_of_the_long_trials():

@@ -32,7 +32,7 @@ async def call_model(path: str, **body: object) -> AsyncIterator[httpx.Response]
             if response.status_code == 503:
                 await pause_and_retry()
             yield response.raise_for_status()
-    except (httpx.ConnectError, httpx.ConnectTimeout):
+    except httpx.ConnectError, httpx.ConnectTimeout:
         await pause_and_retry()
 
 

@@ -16,7 +16,6 @@ x-defaults: &defaults
     options: {max-size: 10m, max-file: "5"}
 
 # Shared by the server, the worker and the gateway.
-# Keep stop_grace_period well above the worker's drain time (LEASEFORGE_DRAIN_SECONDS, 30 s).
 x-process: &process
   <<: *defaults
   init: true
@@ -32,7 +31,7 @@ x-process-environment: &process-environment
 
 x-server: &server
   <<: *process
-  image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.6.0}
+  image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:2.0.0}
   mem_limit: ${LEASEFORGE_SERVER_MEMORY:-512m}
   # Put other settings in server.env, one per line, such as LEASEFORGE_WEB_URL. See docs/reference/configuration.md.
   env_file: [{path: server.env, required: false}]
@@ -91,17 +90,19 @@ services:
 
   worker:
     <<: *process
-    image: ${LEASEFORGE_WORKER_IMAGE:-leaseforge-worker:1.6.0}
+    image: ${LEASEFORGE_WORKER_IMAGE:-leaseforge-worker:2.0.0}
     # Set LEASEFORGE_TASKS to the task modules in your image (deploy/docker/tasks.Dockerfile). Default: the demo tasks.
     command: worker ${LEASEFORGE_TASKS:---demo}
     scale: ${LEASEFORGE_WORKERS:-1}
+    # Longer than any drain time. A worker exits after its own (LEASEFORGE_DRAIN_SECONDS: 30 s, or an hour for Celery).
+    stop_grace_period: 61m
     mem_limit: ${LEASEFORGE_WORKER_MEMORY:-1g}
     env_file: [{path: worker.env, required: false}]
     environment:
       <<: *process-environment
       LEASEFORGE_REDIS_URL_FILE: /run/secrets/redis_url_worker
       LEASEFORGE_WORKER_QUEUES: ${LEASEFORGE_WORKER_QUEUES:-*}
-      LEASEFORGE_WORKER_CONCURRENCY: ${LEASEFORGE_WORKER_CONCURRENCY:-16}
+      LEASEFORGE_WORKER_CONCURRENCY: ${LEASEFORGE_WORKER_CONCURRENCY:-}
     secrets: [redis_url_worker, metrics_token]
     healthcheck:
       <<: *server-health
@@ -110,20 +111,20 @@ services:
   # --- These two services only build the images. A build in `server` or `worker` would overwrite your custom image.
   server-image: &image
     <<: *defaults
-    image: leaseforge-server:1.6.0
+    image: leaseforge-server:2.0.0
     build: &build
       context: ../..
       dockerfile: deploy/docker/Dockerfile
       target: server
       args:
-        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.13-slim-bookworm}
+        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.15-slim-trixie}
     scale: 0
     mem_limit: 64m
     network_mode: none
 
   worker-image:
     <<: *image
-    image: leaseforge-worker:1.6.0
+    image: leaseforge-worker:2.0.0
     build: {<<: *build, target: worker}
 
   # --- Profile migrate: `docker compose run --rm migrate` converts the data of an earlier release.
@@ -131,7 +132,7 @@ services:
     <<: *process
     profiles: [migrate]
     restart: "no"
-    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.6.0}
+    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:2.0.0}
     command: [migrate, --wait, 2m]
     mem_limit: 256m
     environment:
@@ -143,7 +144,7 @@ services:
   gateway:
     <<: *process
     profiles: [grpc]
-    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.6.0}
+    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:2.0.0}
     command: [gateway]
     mem_limit: ${LEASEFORGE_GATEWAY_MEMORY:-512m}
     env_file: [{path: gateway.env, required: false}]

@@ -19,6 +19,8 @@ ENDED = ("completed", "dead", "cancelled")
 async def test_old_rows_restore_unfinished_jobs_and_show_ended_ones(release, empty_dsn, store, redis_url):  # noqa: F811
     rows = [row for row in release.journal["rows"]["leaseforge.jobs"] if row["state"] != "removed"]
     jobs = [release.facts["responses"][f"/api/jobs/{row['id']}"] for row in rows]
+    restores_dead_jobs = "leaseforge.dead_jobs" in release.journal["rows"]
+    only_in_history = ("completed", "cancelled") if restores_dead_jobs else ENDED
     await release.load_journal(empty_dsn)
 
     await migrate(empty_dsn)
@@ -27,7 +29,7 @@ async def test_old_rows_restore_unfinished_jobs_and_show_ended_ones(release, emp
     history = JobHistory(store, empty_dsn)
     async with AsyncClient(redis_url) as client, history.running():
         for old in jobs:
-            job = await (history.get_job(old["id"]) if old["status"] in ENDED else client.job(old["id"]))
+            job = await (history.get_job(old["id"]) if old["status"] in only_in_history else client.job(old["id"]))
             is_due = old["status"] in ("scheduled", "retrying") and job.state == "ready"
             is_held = old.get("waits_for") == "key"  # the next claim holds it again
             assert not is_due or is_held or datetime.fromisoformat(old["due_at"]) <= datetime.now(UTC)

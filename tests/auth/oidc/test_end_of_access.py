@@ -200,7 +200,7 @@ async def test_access_runs_out_after_a_removal_at_the_provider(servers, site, fa
         return await ada.try_all(client)
 
     limits = {"ends": 0, "within 12 hours": 12 * HOUR_S, "within 7 days": 7 * DAY_S, "within 30 days": 30 * DAY_S}
-    row = TABLE[AT_PROVIDER]
+    row = TABLE[AT_PROVIDER] | ({"password": "works"} if checker == "old" else {})  # that server has no provider
     for seconds in (limit + margin for limit in limits.values() if limit for margin in (-HOUR_S, 1)):
         states = {way: "ends" if seconds > limits.get(cell, seconds) else "works" for way, cell in row.items()}
         assert await try_after(seconds) == states

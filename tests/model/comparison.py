@@ -34,22 +34,27 @@ from tests.model.script_calls import script_call
 from tests.model.worker_comparison import WorkerComparison
 
 BACKOFF = (GRID_MS, 3 * GRID_MS)
+MAX_REPEATS = 10
 
 
 class Comparison(WorkerComparison):
     """All actions; sweeps, operators and mishaps are here."""
 
     def act(self, action: Action) -> None:
-        """Does one action to both sides. Nothing more, once this machine stood still in a step."""
-        if self._given_up:
-            return
-        try:
-            self._do(action)
-        except LostStep, AssertionError:
-            if not self._clock.is_lost:
-                raise
-            self.lost += 1
-            self._given_up = True
+        """Does one action to both sides. If this machine pauses during a step, the example starts again."""
+        self._actions.append(action)
+        pending = [action]
+        for repeats_left in reversed(range(MAX_REPEATS + 1)):
+            try:
+                for each in pending:
+                    self._do(each)
+                return
+            except LostStep, AssertionError:
+                if not (repeats_left and self._clock.is_lost):
+                    raise
+            self.repeats += 1
+            pending = self._actions
+            self._reset()
 
     def _do(self, action: Action) -> None:
         if self._full_for:

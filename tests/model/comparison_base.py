@@ -14,7 +14,7 @@ from leaseforge.model.jobs import JobState, NewJob
 from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
-from tests.model.actions import LINE, SIDE, Order
+from tests.model.actions import LINE, SIDE, Action, Order
 from tests.model.clockwork import GRID_MS, Clockwork
 from tests.model.invariants import broken_rules
 from tests.model.journal_check import JournalCheck
@@ -33,12 +33,19 @@ class ComparisonBase:
         self._raw = raw
         self._store = store
         self.compared = 0
-        self.lost = 0
+        self.repeats = 0
         self.totals: Counter[str] = Counter()
         self._models: dict[str, QueueModel] = {}
 
     def begin(self) -> None:
+        """Starts an example."""
+        self._actions: list[Action] = []
+        self._compared_before = self.compared
+        self._reset()
+
+    def _reset(self) -> None:
         """An empty database, and a model of it."""
+        self.compared = self._compared_before
         self._raw.config_set("maxmemory", 0)
         self._raw.flushdb()
         self._store.run(enable_journal(max_entries=MIN_JOURNAL_ENTRIES, when_full="accept"))
@@ -48,7 +55,6 @@ class ComparisonBase:
             self._store.run(register_queue(name, after_first_job=True))
         self._clock = Clockwork(self._raw)
         self._models = {name: QueueModel(name, self._clock) for name in (LINE, SIDE)}
-        self._given_up = False
         self._full_for = 0
         self._clock_went_back = False
         self._requests: dict[str, tuple[Order, NewJob]] = {}

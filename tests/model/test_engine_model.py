@@ -21,9 +21,12 @@ from leaseforge.store import call
 from leaseforge.store.scripts import SCRIPTS, Script
 from leaseforge.store.sync_store import connect_sync
 from tests.model.actions import ACTIONS, FIRST, Action, Ending, Enqueue, Exchange, Order, PassTime, Purge, Sweep, Switch
-from tests.model.clockwork import GRID_MS
+from tests.model.clockwork import GRID_MS, Clockwork, LostStep
 from tests.model.comparison import Comparison
 from tests.support.raw_client import raw_client
+
+MIN_COMPARISONS = 40
+"""For each example, on average."""
 
 
 class EngineMachine(RuleBasedStateMachine):
@@ -92,8 +95,9 @@ def explore(machine: type[EngineMachine], examples: int, default_seed: int) -> N
         run_state_machine_as_test(seed(number)(machine), settings=how)
     finally:
         comparison = machine.comparison
-        print(f"{comparison.compared:,} comparisons, {comparison.lost} examples skipped because the machine paused")
+        print(f"{comparison.compared:,} comparisons, {comparison.repeats} repeats because the machine paused")
         print(f"what happened: {dict(comparison.totals)}")
+    assert comparison.compared >= MIN_COMPARISONS * examples
 
 
 @pytest.mark.one_server
@@ -110,7 +114,7 @@ def test_jobs_that_one_exchange_makes_due_become_ready_in_the_order_of_the_model
 
     comparison.act(Exchange("line", "w1", woken=False, want=0, lease_ms=60_000, endings=endings, times=1))
 
-    assert comparison.compared == 3 or comparison.lost
+    assert comparison.compared == 3
 
 
 @pytest.mark.one_server
@@ -128,7 +132,7 @@ def test_the_first_sweep_after_the_clock_was_set_back_keeps_its_own_counts(machi
     comparison.act(Sweep("sweep", "line", limit=200, number=1))
 
     comparison.end()
-    assert comparison.totals["trimmed"] == 1 or comparison.lost
+    assert comparison.totals["trimmed"] == 1
 
 
 @pytest.mark.one_server
@@ -142,7 +146,7 @@ def test_a_purge_that_is_repeated_later_reports_its_first_jobs(machine: type[Eng
     comparison.act(Purge("line", pick=0, times=1))
 
     comparison.end()
-    assert comparison.totals["purged"] == 1 or comparison.lost
+    assert comparison.totals["purged"] == 1
 
 
 @pytest.mark.one_server
@@ -162,7 +166,43 @@ def test_a_new_rate_keeps_the_tokens_of_the_old_one(machine: type[EngineMachine]
     comparison.act(PassTime(steps=4, swept=False, lost_claims=False))
     comparison.act(claim)
     comparison.end()
-    assert comparison.totals["claimed"] == 4 or comparison.lost
+    assert comparison.totals["claimed"] == 4
+
+
+@pytest.fixture
+def pauses(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
+    """Says for each of the next comparisons whether the step ends during it."""
+    planned, entries = [], Clockwork.entries
+
+    def entries_after_a_pause(clock: Clockwork):
+        if planned and planned.pop(0):
+            clock._step -= 1
+        return entries(clock)
+
+    monkeypatch.setattr(Clockwork, "entries", entries_after_a_pause)
+    return planned
+
+
+@pytest.mark.one_server
+def test_an_example_is_repeated_after_a_pause_of_the_machine(machine: type[EngineMachine], pauses) -> None:
+    pauses += [False, True]
+    comparison = machine.comparison
+    comparison.begin()
+
+    for _ in range(2):
+        comparison.act(Enqueue("line", (Order(),), times=1))
+
+    comparison.end()
+    assert (comparison.compared, comparison.totals["enqueued"], comparison.repeats >= 1) == (2, 2, True)
+
+
+@pytest.mark.one_server
+def test_an_example_fails_if_the_machine_pauses_in_every_repeat(machine: type[EngineMachine], pauses) -> None:
+    pauses += [True] * 100
+    machine.comparison.begin()
+
+    with pytest.raises(LostStep):
+        machine.comparison.act(Enqueue("line", (Order(),), times=1))
 
 
 @pytest.mark.timeout(600)

@@ -82,6 +82,15 @@ def sessions(admin, database, column="pid"):
     return admin.execute(f"SELECT {column} FROM pg_stat_activity WHERE datname = %s", [database["NAME"]]).fetchall()
 
 
+def assert_passes(tests, count):
+    """Django prints a dot for each test, so the time limit is that of one test and not of all."""
+    while tests.returncode is None:
+        printed = tests.output()
+        eventually_sync(lambda: tests.returncode is not None or tests.output() != printed, within_s=60)  # noqa: B023
+    assert tests.returncode == 0, tests.output()
+    assert f"Ran {count} tests" in tests.output()
+
+
 def run_all(client, *types, max_attempts=1):
     """The results of one job of each type."""
     jobs = [client.enqueue(name, max_attempts=max_attempts, retry_delay=0.001) for name in types]
@@ -127,8 +136,7 @@ def test_worker_without_the_app_runs_djangos_tasks(manage, processes, client, re
 def test_projects_tests_see_their_rows_and_enqueue_on_commit(manage):
     tests = manage("test", *CHECKS)
 
-    assert tests.wait(within_s=60) == 0, tests.output()
-    assert "Ran 110 tests" in tests.output()
+    assert_passes(tests, 110)
 
 
 def test_jobs_wait_for_the_commit_without_the_app(manage):
@@ -136,8 +144,7 @@ def test_jobs_wait_for_the_commit_without_the_app(manage):
 
     tests = manage("test", "shop.commit_checks", "-k", "outermost_block", "-k", "rollback", INSTALLED_APPS=apps)
 
-    assert tests.wait(within_s=60) == 0, tests.output()
-    assert "Ran 6 tests" in tests.output()
+    assert_passes(tests, 6)
 
 
 def test_first_job_of_a_program_is_stored_by_a_fork_inside_a_transaction(processes, redis_url, client):
@@ -150,7 +157,7 @@ def test_first_job_of_a_program_is_stored_by_a_fork_inside_a_transaction(process
 def test_the_same_tests_pass_on_postgres(manage, database):
     tests = manage("test", *CHECKS, DATABASES={"default": database, "reports": REPORTS})
 
-    assert tests.wait(within_s=60) == 0, tests.output()  # an open connection would keep the test database
+    assert_passes(tests, 110)  # an open connection would keep the test database
 
 
 def test_idle_worker_holds_no_connection(manage, client, admin, database):

@@ -6,6 +6,7 @@ from asgiref.sync import async_to_sync
 from django.conf import settings
 from django.contrib.auth.models import Group
 from django.db import transaction
+from django.db.models.signals import post_migrate
 from django.test import TestCase, TransactionTestCase, override_settings
 
 import leaseforge
@@ -14,6 +15,8 @@ from leaseforge.testing import run_task, run_task_async
 from shop import tasks
 
 URL = settings.TASKS["default"]["OPTIONS"]["url"]
+# Each TransactionTestCase would create all permissions again.
+post_migrate.disconnect(dispatch_uid="django.contrib.auth.management.create_permissions")
 
 
 def options(**values):

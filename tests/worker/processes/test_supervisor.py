@@ -30,7 +30,7 @@ os.write(lives, b".")
 life = os.lseek(lives, 0, os.SEEK_CUR)
 
 def began(drain_s=0):
-    parent.sendall(b"%g\\n" % drain_s)
+    parent.sendall(b"%g redis://127.0.0.1:1\\n" % drain_s)
 
 def serve_forever():
     began()

@@ -50,11 +50,10 @@ run: .venv/.installed-run ## start everything: Redis-compatible server, API and 
 	@exec $(BIN)/leaseforge dev
 
 test: .venv/.installed-test browser ## run the quick tests; they need only Python and a browser
-	$(call pytest,$(PROCESSES),$(QUICK))
-	$(call pytest,$(BROWSERS),$(QUICK),e2e)
+	@$(BIN)/python -P tests/quick.py $(ARGS)
 	@echo "The slow tests and those with Postgres, nginx and other system programs are separate groups: make test-all"
 
-test-slow: .venv/.installed-dev browser ## run the long and the costly tests: crashes, clusters, fuzzing, every page
+test-slow: .venv/.installed-dev browser ## run the long and the costly tests: processes, crashes, clusters, most pages and routes
 	$(call pytest,$(PROCESSES),$(SLOW))
 	$(call pytest,$(BROWSERS),$(SLOW),e2e)
 

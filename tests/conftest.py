@@ -20,6 +20,7 @@ from leaseforge.store.sync_store import SyncStore, connect_sync
 from leaseforge_auth.accounts import passwords
 from tests.cluster.topologies import running_databases
 from tests.engine.features.journal.postgres import PgBouncer, PostgresServer
+from tests.groups import add_marks, is_slow_file
 from tests.support import Databases, OwnServer, reset_ignored_signals, start_server
 from tests.support.fork_server import ForkServer
 from tests.support.leaseforge_processes import SharedServer, start_api_server
@@ -36,37 +37,28 @@ take_shortcuts()
 settings.register_profile("leaseforge", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("leaseforge")
 
-SYSTEM_FIXTURES = {"postgres", "prometheus", "promtool", "certified", "faketime", "composition"}
-"""A test gets the mark `system` if it uses one of these fixtures, directly or through another fixture."""
-SLOW_FOLDERS = ("tests/bench/", "tests/cluster/", "tests/faults/", "tests/interleavings/", "tests/soak/")
-"""All tests in these folders get the mark `slow`."""
 LONG_FILES = (
     "tests/deploy/test_redis_life.py",
     "tests/model/test_engine_model.py",
     "tests/worker/effects/test_effects.py",
 )
 """These files start first. In their usual place, each would run alone for minutes at the end of its group."""
-_SLOW_FILE = re.compile(r"^pytestmark = \[?pytest\.mark\.slow\b", re.MULTILINE)
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Spares `make test` the import of files whose tests are all slow."""
     if not (re.fullmatch(r"not slow( and not \w+)*", config.option.markexpr) and collection_path.match("test_*.py")):
         return None
-    is_in_slow_folder = collection_path.relative_to(config.rootpath).as_posix().startswith(SLOW_FOLDERS)
     # False would overrule --ignore.
-    return True if is_in_slow_folder or _SLOW_FILE.search(collection_path.read_text("utf-8")) else None
+    return True if is_slow_file(collection_path, config.rootpath) else None
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Puts each test into the groups that its fixtures and its folder imply, and the long files first."""
+    """Puts each test into its group, and the long files first."""
     items.sort(key=lambda item: not item.nodeid.startswith(LONG_FILES))
+    add_marks(items)
     for item in items:
-        if not SYSTEM_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
-            item.add_marker("system")
-        if item.nodeid.startswith(SLOW_FOLDERS):
-            item.add_marker("slow")
         if sys.platform != "linux" and item.get_closest_marker("linux"):
             item.add_marker(pytest.mark.skip(reason="needs Linux"))
     if IS_CLUSTER:

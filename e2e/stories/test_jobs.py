@@ -39,6 +39,8 @@ def test_a_job_is_submitted_and_cancelled_while_it_runs(
     wait_for_state(product, page.url.rpartition("/")[2], JobState.CANCELLED)
 
 
+@pytest.mark.slow
+@pytest.mark.main_story
 def test_a_failed_job_is_found_and_retried_with_a_corrected_payload(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:

@@ -10,8 +10,6 @@ from leaseforge.model.keys import queue_key
 from leaseforge.store.async_store import Store
 from tests.api.conftest import Client
 
-pytestmark = pytest.mark.slow
-
 BULK = "/api/jobs/bulk"
 
 

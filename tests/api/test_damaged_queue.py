@@ -11,8 +11,6 @@ from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import kill_job
 
-pytestmark = pytest.mark.slow
-
 LISTS = (
     *("queues", "queues/fine", "queues/fine/jobs", "jobs", "jobs?type=echo", "dlq", "dlq/groups", "delayed"),
     *("workers", "bulk", "system/stats", "system/health", "metrics/throughput", "metrics/types"),

@@ -19,8 +19,6 @@ from tests.api.conftest import Client
 from tests.api.support import kill_job
 from tests.api.test_routes import MISSING_ID, ROUTES, Route
 
-pytestmark = pytest.mark.slow
-
 MIB = 1024 * 1024
 JSON = {"Content-Type": "application/json"}
 BOM = b"\xef\xbb\xbf"

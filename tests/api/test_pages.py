@@ -8,8 +8,6 @@ from leaseforge.model.errors import BadInput
 from leaseforge_api.paging import Cursors
 from tests.api.conftest import SECRET, Client
 
-pytestmark = pytest.mark.slow
-
 OTHER = "another secret of more than thirty-two bytes"
 CURSORS = Cursors([SECRET])
 

@@ -7,8 +7,6 @@ from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import PASSWORD, Bearer, Client
 from tests.api.support import kill_job
 
-pytestmark = pytest.mark.slow
-
 EDGES = ("0001-01-01T00:00:00+14:00", "9999-12-31T23:59:59-14:00")
 
 

@@ -7,8 +7,6 @@ from leaseforge.model.validation import new_job
 from tests.api.bulk.test_operations import limited
 from tests.api.support import evaluate_incidents, report_worker
 
-pytestmark = pytest.mark.slow
-
 LATER = "2031-01-01T00:00:00.000Z"
 SCHEDULE = {"cron": "0 8 * * *", "job": {"type": "digest", "payload": {"to": "ada"}}}
 

@@ -18,8 +18,6 @@ from tests.support.live_queue import LiveQueue
 from tests.support.memory import complete, fail, fill_to, sweep_all
 from tests.support.waiting import eventually_sync
 
-pytestmark = pytest.mark.slow
-
 MB = 2**20
 
 

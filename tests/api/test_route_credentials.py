@@ -20,8 +20,6 @@ from leaseforge_auth.tokens.jwt import AUDIENCE, ISSUER, TOKEN_TYPE, TokenKeys
 from tests.api.conftest import SECRET, Client
 from tests.api.test_routes import API, Route
 
-pytestmark = pytest.mark.slow
-
 KEY = derive(SECRET, "leaseforge access token")
 
 

@@ -21,8 +21,6 @@ from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_console.app import create_server_app
 from tests.api.conftest import SECRET, Bearer, Client, browse
 
-pytestmark = pytest.mark.slow
-
 MISSING_ID = "00000000-0000-4000-8000-000000000000"
 
 

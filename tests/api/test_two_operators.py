@@ -29,8 +29,6 @@ from tests.api.conftest import PASSWORD, PASSWORD_HASH, serving
 from tests.api.support import claim_job, kill_job, settle
 from tests.support import Databases
 
-pytestmark = pytest.mark.slow
-
 QUEUE = "default"
 JOBS = 12
 OPERATORS = ("ada", "bob")

@@ -13,8 +13,6 @@ from leaseforge_auth.access.permissions import Role
 from tests.api.support import claim_job, kill_job
 from tests.console.browsing import Visitor, hidden_fields, words
 
-pytestmark = pytest.mark.slow
-
 
 async def enqueue(store: Store, queue: str = "mail", count: int = 1) -> list[str]:
     jobs = [new_job("send_email", {"to": "ada"}, queue=queue) for _ in range(count)]

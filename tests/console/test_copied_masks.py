@@ -10,8 +10,6 @@ from tests.console.browsing import words
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import start, steps_of, suspend
 
-pytestmark = pytest.mark.slow
-
 REFUSAL = "enter the real value"
 COPIED = ['{"api_key": "[masked]"}', '{"url": "https://ada:[masked]@example.com"}', '[{"token": "••••••"}]']
 SCHEDULE = {"name": "sync", "type": "echo", "queue": "mail", "every": "1h", "timezone": "UTC"}

@@ -16,8 +16,6 @@ from tests.console.job_detail.test_edit import dead_job, edit, send
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import start, steps_of, suspend
 
-pytestmark = pytest.mark.slow
-
 # 128 levels. Masking needs more of Python's stack for arrays than for objects.
 DEEP = '{"a":' + "[" * 126 + '{"password":"hunter2","to":"ada"}' + "]" * 126 + "}"
 VALUE = json.loads(DEEP)

@@ -8,7 +8,6 @@ from tests.engine.test_memory_full import full_server  # noqa: F401
 from tests.support.live_queue import LiveQueue
 from tests.support.memory import fill_to, sweep_all
 
-pytestmark = pytest.mark.slow
 DELETED = "/console/jobs?q=state:deleted"
 
 

@@ -6,8 +6,6 @@ from leaseforge.core.transitions.worker import Outcome
 from tests.console.browsing import live_regions
 from tests.support.live_queue import LiveQueue
 
-pytestmark = pytest.mark.slow
-
 FAILURE = {"max_attempts": 5, "delay_ms": 3_600_000, "error_kind": "OSError", "error_message": "down"}
 
 

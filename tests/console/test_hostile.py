@@ -17,8 +17,6 @@ from tests.console.browsing import Visitor
 from tests.console.furnished import Texts, furnish, walk
 from tests.console.test_stream import opened
 
-pytestmark = pytest.mark.slow
-
 CORPUS = {
     "script": "<script>alert(1)</script>",
     "event": '"><img src=x onerror=alert(1)><svg onload=alert(1)>',

@@ -13,8 +13,6 @@ from leaseforge_console.payloads import reveal, show
 from tests.support.generated_json import SECRET, draw_documents
 from tests.support.secret_values import HARMLESS, SECRETS
 
-pytestmark = pytest.mark.slow
-
 JSON = "application/json"
 
 

@@ -8,8 +8,6 @@ from leaseforge_auth.access.permissions import Role
 from leaseforge_console.layout import SIDEBAR
 from tests.control.actions.limited import limit_root
 
-pytestmark = pytest.mark.slow
-
 
 def links_in(page, label):
     navigation = page.partition(f'aria-label="{label}"')[2].partition("</nav>")[0]

@@ -24,8 +24,6 @@ from tests.console.browsing import hidden_fields, words
 from tests.console.conftest import PASSWORD_HASH
 from tests.console.incidents.test_incidents_page import open_incident
 
-pytestmark = pytest.mark.slow
-
 END = datetime.now(UTC).replace(second=0, microsecond=0) + timedelta(days=1)
 UNTIL = f"{END:%Y-%m-%dT%H:%M}"
 WARNING = "Do not resume before the fix"

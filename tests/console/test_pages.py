@@ -14,8 +14,6 @@ from leaseforge_console.queues import views
 from tests.api.support import claim_job, kill_job, report_worker
 from tests.console.browsing import Visitor, words
 
-pytestmark = pytest.mark.slow
-
 
 async def enqueue(store: Store, queue: str = "mail", count: int = 1, **fields: Any) -> list[str]:
     jobs = [new_job("send_email", {"to": "ada"}, queue=queue, **fields) for _ in range(count)]

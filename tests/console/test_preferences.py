@@ -11,8 +11,6 @@ from leaseforge_auth.access.permissions import Role
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.console.conftest import sign_in
 
-pytestmark = pytest.mark.slow
-
 
 async def test_time_zone_applies_to_all_sessions_of_one_user(
     operator: Visitor, viewer: Visitor, another: Callable[[], Visitor], store: Store

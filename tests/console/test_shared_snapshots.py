@@ -24,8 +24,6 @@ from tests.console.browsing import Visitor
 from tests.console.conftest import PASSWORD, PASSWORD_HASH, SECRET
 from tests.support import Process, eventually, free_port
 
-pytestmark = pytest.mark.slow
-
 LEASEFORGE = Path(sys.executable).with_name("leaseforge")
 READS_PER_SNAPSHOT = 4
 

@@ -22,8 +22,6 @@ from tests.support import eventually
 from tests.support.raw_client import raw_client
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.slow
-
 
 class Stream:
     """A stream of updates, read straight from the application while it stays open."""

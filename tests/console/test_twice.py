@@ -34,8 +34,6 @@ from tests.console.furnished import Form, furnish, read, walk
 from tests.support import eventually
 from tests.support.raw_client import raw_client
 
-pytestmark = pytest.mark.slow
-
 POSTS = {route.template: route for route in ROUTES if route.is_console and route.method == "POST"}
 WITHOUT = {
     "/console/login": "each sign-in creates a session",

@@ -4,15 +4,11 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-import pytest
-
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
 from tests.api.test_routes import CONSOLE, Route
 from tests.console.browsing import Visitor
 from tests.console.furnished import furnish, read, walk
-
-pytestmark = pytest.mark.slow
 
 POSTS = [route for route in CONSOLE if route.method == "POST"]
 

@@ -22,6 +22,8 @@ from leaseforge.common.setting_names import PREFIX, SETTINGS, is_unknown_setting
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_worker.queue_order import QueueSelection
 
+pytestmark = pytest.mark.slow
+
 DOCUMENT = Path(__file__).parents[2] / "docs" / "reference/configuration.md"
 PACKAGES = (
     leaseforge,

@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from tests.deploy.builder import builder
+from tests.groups import QUICK_TESTS
 from tests.support.docs import ROOT
 
 
@@ -21,16 +22,28 @@ def test_every_target_names_tests_that_exist():
     assert [path for path in paths if not any(ROOT.glob(path))] == []
 
 
-@pytest.mark.parametrize(("cores", "processes"), [(1, ["2", "1"]), (2, ["3", "2"]), (8, ["9", "8"])])
-def test_the_quick_tests_use_all_cores_and_only_their_own_lock(cores, processes):
-    command = ["make", "--dry-run", "--always-make", "test", f"CORES={cores}"]
-    # An outer make passes its own variables on.
-    env = {"PATH": os.environ["PATH"]}
+def dry_run(*arguments):
+    env = {"PATH": os.environ["PATH"]}  # an outer make passes its own variables on
+    command = ["make", "--dry-run", "--always-make", *arguments]
+    return subprocess.run(command, cwd=ROOT, env=env, capture_output=True, text=True, check=True).stdout
 
-    commands = subprocess.run(command, cwd=ROOT, env=env, capture_output=True, text=True, check=True).stdout
 
-    assert re.findall(r" -n (\d+)", commands) == processes
-    assert re.findall(r"\w+\.lock", commands) == ["test.lock"]
+@pytest.mark.parametrize(("cores", "processes"), [(1, ["3", "1"]), (2, ["4", "2"]), (8, ["10", "8"])])
+def test_the_long_tests_use_all_cores(cores, processes):
+    assert re.findall(r" -n (\d+)", dry_run("test-long", f"CORES={cores}")) == processes
+
+
+def test_the_quick_tests_use_only_their_own_lock():
+    assert re.findall(r"\w+\.lock", dry_run("test")) == ["test.lock"]
+
+
+def test_each_area_of_the_api_and_the_console_has_a_quick_test():
+    areas = {file.parent for part in ("api", "console") for file in ROOT.glob(f"tests/{part}/*/test_*.py")}
+    quick = [(ROOT / file, name) for file, _, name in (test.partition("::") for test in QUICK_TESTS)]
+
+    assert len(areas) > 40
+    assert areas - {file.parent for file, _ in quick} == set()
+    assert [name for file, name in quick if f"def {name}" not in file.read_text()] == []
 
 
 @pytest.mark.linux

@@ -32,8 +32,6 @@ from tests.deploy.composition import COMPOSE, read, seconds
 from tests.deploy.dockerfile import DOCKER, parse
 from tests.support.programs import find_program
 
-pytestmark = pytest.mark.slow
-
 OURS = ("server", "worker", "gateway", "server-sso")
 SETTINGS: dict[str, Setting] = {
     setting.env: setting

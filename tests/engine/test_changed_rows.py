@@ -2,10 +2,13 @@
 
 from functools import partial
 
+import pytest
 import sqlalchemy
 from sqlalchemy.orm import DeclarativeBase, Mapped, MappedAsDataclass, Session, mapped_column
 
 from leaseforge.tasks.moved_items import digest_call
+
+pytestmark = pytest.mark.slow
 
 
 def charge(user): ...

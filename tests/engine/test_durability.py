@@ -16,6 +16,8 @@ from tests.support import OwnServer, eventually_sync
 from tests.support.audit import snapshot
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 JOBS = 300
 PRODUCERS = 3
 

@@ -27,6 +27,8 @@ from tests.support.live_queue import LiveQueue
 from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, REPORT, sample_calls
 from tests.support.steps import save, start, start_children, suspend
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def full_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[OwnServer]:

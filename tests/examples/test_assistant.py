@@ -20,7 +20,6 @@ from tests.support.secure_redis import secure_url
 from tests.support.servers import start_server
 
 EXAMPLE = ROOT / "examples" / "assistant"
-pytestmark = pytest.mark.slow
 
 
 class Assistant:

@@ -63,8 +63,6 @@ class EverySecond(Scheduler):
         self.add(name="interval", task="mailer.send", args=["ada"], schedule=1)
 """
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def start(processes, redis_url, tmp_path):

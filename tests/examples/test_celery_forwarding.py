@@ -34,8 +34,6 @@ invite.using(delay=1).enqueue("bob", until=date(2030, 1, 31))
 CELERY_WORKER = ("celery", "-A", "celery_app", "worker", "--pool=solo", "--without-mingle", "--loglevel=info")
 LEASEFORGE_WORKER = ("leaseforge_cli", "worker", "invitations")
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def start(processes, redis_url, tmp_path):

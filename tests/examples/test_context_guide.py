@@ -2,11 +2,7 @@
 
 import sys
 
-import pytest
-
 from tests.support.docs import sources
-
-pytestmark = pytest.mark.slow
 
 REQUEST = """
 import django, django.conf, sys

@@ -13,8 +13,6 @@ from tests.support import eventually_sync, free_port
 from tests.support.docs import save_file
 from tests.support.processes import StartProcess
 
-pytestmark = pytest.mark.slow
-
 DOCS = Path(__file__).parents[2] / "docs"
 GUIDES = "".join((DOCS / page).read_text("utf-8") for page in ("guides/frameworks.md", "guides/migrating.md"))
 ORDER = {"number": 7, "customer": "ada"}

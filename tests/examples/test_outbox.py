@@ -13,8 +13,6 @@ from leaseforge import Client, task
 from tests.support import eventually_sync
 from tests.support.docs import ROOT
 
-pytestmark = pytest.mark.slow
-
 EXAMPLE = ROOT / "examples" / "assistant"
 
 

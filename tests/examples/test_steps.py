@@ -11,8 +11,6 @@ from leaseforge.client.default import redirect_to
 from tests.support import eventually_sync
 from tests.support.docs import sources
 
-pytestmark = pytest.mark.slow
-
 
 def test_chord_example_merges_the_results_of_its_children_on_one_slot(redis_url):
     with Client(redis_url) as client:

@@ -15,8 +15,6 @@ from leaseforge.client.default import redirect_to
 from leaseforge.testing import run_task
 from tests.support.docs import run_python, sources
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def client(redis_url: str) -> Iterator[Client]:

@@ -77,11 +77,8 @@ LATEST = RELEASES[-1]
 
 
 def as_cases(releases: Iterable[Release]) -> list[Any]:
-    """Returns a test case for each release. All but that of the latest release have the mark `slow`."""
-    return [
-        pytest.param(release, id=release.commit, marks=() if release == LATEST else pytest.mark.slow)
-        for release in releases
-    ]
+    """Returns a test case for each release."""
+    return [pytest.param(release, id=release.commit) for release in releases]
 
 
 def read_keys(url: str) -> list[list[Any]]:

@@ -195,7 +195,6 @@ def test_only_imprecise_annotations_are_listed(project):
     assert found == ["charge: amount order extra more return", "report: rows return"]
 
 
-@pytest.mark.slow
 def test_trial_start_names_the_fix_or_starts(project, redis_url):
     _, _, _, _, *options = shlex.split(TRIAL_START)
     env = {"PYTHONPATH": str(project)}
@@ -208,7 +207,6 @@ def test_trial_start_names_the_fix_or_starts(project, redis_url):
         assert "worker_started" in started.output()
 
 
-@pytest.mark.slow
 def test_job_that_raises_continue_is_dead_until_its_retry(project, redis_url):
     env = {"PYTHONPATH": str(project)}
     [query] = re.findall(r"jobs bulk retry '(.+)'", PAGE)

@@ -75,19 +75,16 @@ def kill_after_each_step(url: str, processes, expected: list) -> None:
         assert content(url) == expected, f"after step {number}"
 
 
-@pytest.mark.slow
 def test_a_migration_killed_after_any_step_has_the_same_result(expected, redis_url, processes):
     kill_after_each_step(redis_url, processes, expected)
 
 
 @pytest.mark.one_server
-@pytest.mark.slow
 def test_a_killed_migration_has_the_same_result_on_a_cluster(expected, processes, tmp_path):
     with running_cluster(tmp_path, binary=chosen_binary()) as cluster:
         kill_after_each_step(cluster.url, processes, expected)
 
 
-@pytest.mark.slow
 def test_a_migration_that_never_gets_further_than_one_more_call_has_the_same_result(expected, redis_url):
     FIRST.load(redis_url, shift_s=SHIFT_S)
 
@@ -109,7 +106,6 @@ def test_a_migration_that_never_gets_further_than_one_more_call_has_the_same_res
     assert content(redis_url) == expected
 
 
-@pytest.mark.slow
 def test_a_second_migration_at_the_same_time_does_no_harm(expected, redis_url):
     FIRST.load(redis_url, shift_s=SHIFT_S)
 
@@ -119,7 +115,6 @@ def test_a_second_migration_at_the_same_time_does_no_harm(expected, redis_url):
 
 
 @pytest.mark.one_server
-@pytest.mark.slow
 def test_only_the_redis_user_for_migrations_starts_one(expected, cli, redis_url, monkeypatch):
     FIRST.load(redis_url, shift_s=SHIFT_S)
     before = content(redis_url)
@@ -190,7 +185,6 @@ def test_a_terminal_is_asked(cli, redis_url, monkeypatch, answer, options, layou
 
 
 @pytest.mark.parametrize("layout", [b"2", b"7", b"7-migrating", b"01", b"\xff"])
-@pytest.mark.slow
 def test_newer_and_unknown_layouts_are_refused_and_stay(cli, redis_url, layout):
     FIRST.load(redis_url)
     with raw_client(redis_url) as client:
@@ -216,7 +210,6 @@ def test_current_data_stays_even_while_processes_run(cli, redis_url, release):
     assert content(redis_url) == before
 
 
-@pytest.mark.slow
 def test_an_account_in_both_layouts_is_not_overwritten(cli, redis_url):
     FIRST.load(redis_url)
     with raw_client(redis_url) as client:

@@ -18,8 +18,6 @@ from tests.support.leaseforge_processes import ROOT, ServerProcess, start_api_se
 from tests.support.processes import ProcessGroup
 from tests.support.raw_client import raw_client
 
-pytestmark = pytest.mark.slow
-
 TASKS = """
 import os, time
 import leaseforge

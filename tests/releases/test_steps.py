@@ -19,8 +19,6 @@ from leaseforge_auth.accounts.saved_views import list_views_call
 from tests.support.raw_client import raw_client
 from tests.support.secure_redis import secure_url
 
-pytestmark = pytest.mark.slow  # like all data from before 1.0.0
-
 JOB = "0a1b3010-0789-412a-8cd1-2afe4b10e9d8"
 
 

@@ -8,6 +8,7 @@ import inspect
 from collections.abc import Callable
 from functools import cache, partial
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import jinja2
 import structlog
@@ -58,13 +59,15 @@ def _copy_route(route: HTTPRoute, memo: dict[int, Any]) -> HTTPRoute:
 
 
 def _remember_signatures() -> None:
-    """Parses each signature once. The function is no key: a closure would keep its application in memory."""
-    parse, parsed = ParsedSignature.from_fn, {}
+    """Parses each signature once. A function is only a weak key: a closure would keep its application in memory."""
+    parse, parsed, keys = ParsedSignature.from_fn, {}, WeakKeyDictionary()
 
     def from_fn(function: Callable[..., Any], namespace: dict[str, Any]) -> ParsedSignature:
         if not inspect.isfunction(function):
             return parse(function, namespace)
-        key = function.__module__, function.__code__, str(inspect.signature(function))
+        if function not in keys:
+            keys[function] = function.__module__, function.__code__, str(inspect.signature(function))
+        key = keys[function]
         if key not in parsed:
             parsed[key] = parse(function, namespace)
         return parsed[key]
@@ -78,6 +81,7 @@ def _build_applications_quickly() -> None:
     HTTPRouteHandler.create_kwargs_model = lambda handler, **options: _Lazy(partial(create, handler, **options))
     HTTPRouteHandler.__deepcopy__ = _copy_handler  # Litestar copies all handlers for each level of routers
     HTTPRoute.__deepcopy__ = _copy_route
+    HTTPRouteHandler._validate_dependency_is_unique = staticmethod(lambda **_: None)  # it compares each pair
     _remember_signatures()
     templating.Environment = partial(jinja2.Environment, bytecode_cache=_TemplateCache())
 

@@ -21,6 +21,8 @@ from leaseforge_worker.running import stopping
 from tests.support.waiting import eventually
 from tests.worker.workers import a_worker, ended, enqueue, many, the_job, the_worker, until
 
+pytestmark = pytest.mark.slow
+
 
 async def test_a_timed_out_thread_keeps_its_key_until_it_has_ended(store, redis_url, monkeypatch):
     monkeypatch.setattr(stopping, "GRACE_S", 0.05)

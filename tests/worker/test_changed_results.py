@@ -15,6 +15,8 @@ from leaseforge.core.transitions.children import check_children
 from leaseforge.testing import EagerClient, run_task
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 PRICE = Decimal("9.99")
 MISSING = object()
 

@@ -11,6 +11,8 @@ from leaseforge import AsyncSteps, Client, Continue, EagerError, Middleware, Ret
 from leaseforge.testing import EagerClient, run_task
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def client(redis_url):

@@ -13,6 +13,8 @@ from tests.support.proxy import calls_of, never, proxied
 from tests.support.raw_client import raw_client
 from tests.worker.workers import a_worker, counts, enqueue, running, the_job
 
+pytestmark = pytest.mark.slow
+
 
 @task
 async def quick(ctx: Context) -> None:

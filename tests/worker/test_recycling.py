@@ -21,6 +21,8 @@ from tests.support.ports import free_port
 from tests.support.waiting import eventually
 from tests.worker.workers import counts, ended, enqueue, many, running, the_job
 
+pytestmark = pytest.mark.slow
+
 
 class Process:
     """A worker in this event loop. The test plays its parent, and lets its jobs end one by one."""

@@ -116,6 +116,7 @@ async def test_a_strict_worker_leaves_later_queues_until_the_earlier_are_empty(s
     assert order == ["high"] * 20 + ["low"] * 20
 
 
+@pytest.mark.slow
 async def test_a_worker_of_every_queue_finds_new_ones(store: Store, redis_url: str) -> None:
     async with a_worker(redis_url, *DEMO, queues="*"):
         for name in ("first", "second"):
@@ -236,6 +237,7 @@ async def test_a_timeout_is_an_ordinary_failure(store: Store, redis_url: str) ->
     assert [attempt.outcome for attempt in job.history] == ["timeout", "timeout"]
 
 
+@pytest.mark.slow
 async def test_a_blocking_handler_keeps_its_lease(store: Store, redis_url: str) -> None:
     @task
     async def blocks_the_loop(ctx: Context) -> None:
@@ -296,6 +298,7 @@ async def test_a_job_an_operator_cancels_is_stopped_and_settled_cancelled(
     assert (job.state, job.failures) == (JobState.CANCELLED, 0)
 
 
+@pytest.mark.slow
 async def test_a_handler_can_see_that_its_lease_is_at_risk_and_finishes_when_redis_is_back(
     tmp_path: Path,
 ) -> None:

@@ -18,8 +18,6 @@ from leaseforge_auth.sessions import csrf
 from tests.api.conftest import PASSWORD, SECRET, Bearer, Client, serving
 from tests.api.support import kill_job
 
-pytestmark = pytest.mark.slow
-
 LOGIN = "/api/auth/login"
 
 

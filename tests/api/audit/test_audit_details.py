@@ -7,8 +7,6 @@ import pytest
 
 from tests.api.support import kill_job
 
-pytestmark = pytest.mark.slow
-
 JSON = {"Content-Type": "application/json"}
 
 

@@ -4,8 +4,6 @@ import pytest
 
 from tests.api.conftest import PASSWORD, Client
 
-pytestmark = pytest.mark.slow
-
 
 async def test_a_query_that_takes_long_to_parse_is_refused(client: Client) -> None:
     names = "&".join(f"n{number}=1" for number in range(8_000))

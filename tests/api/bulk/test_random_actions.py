@@ -23,8 +23,6 @@ from tests.support.processes import ProcessGroup
 from tests.support.raw_client import raw_client
 from tests.support.secure_redis import secure_url
 
-pytestmark = pytest.mark.slow
-
 CHANGES = ("reschedule", "reprioritise", "promote", "move")
 # A line has one kind of removal. With two, returning only one kind would leave a gap.
 REMOVALS = {"a": ("cancel",), "b": ("delete",), "c": ("cancel",), "d": ("delete",)}

@@ -16,8 +16,6 @@ from leaseforge_control.background.bulk_runner import BulkRunner
 from tests.api.bulk.support import Clock, ask, audited, fail_one, kill_many, replays, shown, step
 from tests.api.conftest import SECRET, Client
 
-pytestmark = pytest.mark.slow
-
 
 async def test_the_audit_trail_has_each_step_and_how_a_run_ended(
     client: Client, store: Store, operator: dict[str, str], runner: BulkRunner

@@ -21,8 +21,6 @@ from tests.support.leaseforge_processes import ServerProcess, start_api_server
 from tests.support.processes import StartProcess
 from tests.support.raw_client import raw_client
 
-pytestmark = pytest.mark.slow
-
 JOBS = 1000
 RATE = 250
 

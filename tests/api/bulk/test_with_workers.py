@@ -10,8 +10,6 @@ from tests.api.bulk.working_site import LATER, QUEUES, Site
 from tests.support import eventually_sync
 from tests.support.leaseforge_processes import start_worker
 
-pytestmark = pytest.mark.slow
-
 KINDS = ("pages", "polling", "retries", "workflow", "parent", "held", "debounced")
 
 

@@ -36,8 +36,6 @@ from tests.api.conftest import SECRET, Bearer
 from tests.api.support import claim_next, evaluate_incidents, kill_job, report_worker, settle
 from tests.support import eventually
 
-pytestmark = pytest.mark.slow
-
 ALL = ["queues", "jobs", "workers", "operations", "incidents"]
 
 

@@ -11,8 +11,6 @@ from leaseforge.model.errors import BadInput
 from leaseforge_api.grpc.field_limits import check_field_limits
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest, EnqueueTasksRequest, NewTask
 
-pytestmark = pytest.mark.slow
-
 MANY_TAGS = [""] * 40_000
 FULL = NewTask(task_type="echo", payload=b"1" * 300, priority=-1, delay_seconds=0.5, tags=list("abcdefghijklmnop"))
 

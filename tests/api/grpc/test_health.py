@@ -7,7 +7,6 @@ from typing import Any, cast
 
 import grpc
 import httpx
-import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from prometheus_client.parser import text_string_to_metric_families
@@ -19,8 +18,6 @@ from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub
 from tests.api.grpc.conftest import Metadata, gateway, refusal
 from tests.support import OwnServer, eventually, free_port
 from tests.support.proxy import Proxy
-
-pytestmark = pytest.mark.slow
 
 SERVICE = "queue.v1.QueueService"
 METRICS = Path(__file__).parents[3] / "docs" / "reference/metrics.md"

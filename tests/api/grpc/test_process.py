@@ -5,15 +5,12 @@ import signal
 import subprocess
 
 import grpc
-import pytest
 
 from leaseforge.client import Client
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub
 from tests.support.leaseforge_processes import LEASEFORGE, ROOT, start_gateway
 from tests.support.processes import StartProcess
-
-pytestmark = pytest.mark.slow
 
 
 def test_it_serves_until_it_is_asked_to_stop(processes: StartProcess, redis_url: str) -> None:

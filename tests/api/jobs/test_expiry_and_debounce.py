@@ -4,8 +4,6 @@ import pytest
 
 from leaseforge_auth.access.permissions import Role
 
-pytestmark = pytest.mark.slow
-
 BURST = {"type": "reindex", "unique_key": "shop:1", "debounce_seconds": 60}
 
 

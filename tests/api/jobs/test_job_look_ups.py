@@ -13,8 +13,6 @@ from leaseforge.store.async_store import Store
 from tests.api.conftest import Client
 from tests.api.support import claim_job, kill_job
 
-pytestmark = pytest.mark.slow
-
 REQUESTS: list[tuple[str, str, dict[str, Any] | None]] = [
     ("dead", "GET /api/jobs/{}", None),
     ("dead", "GET /api/jobs/{}/log", None),

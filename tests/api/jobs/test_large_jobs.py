@@ -5,8 +5,6 @@ import pytest
 from tests.api.conftest import Client
 from tests.support.event_loop import record_threads
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(
     ("path", "function"),

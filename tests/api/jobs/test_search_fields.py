@@ -1,12 +1,8 @@
 """Search fields over HTTP."""
 
-import pytest
-
 from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.store.async_store import Store
 from tests.api.conftest import Client
-
-pytestmark = pytest.mark.slow
 
 
 async def test_jobs_get_the_fields_that_workers_published(client: Client, admin: dict[str, str], store: Store) -> None:

@@ -14,8 +14,6 @@ from tests.support import eventually
 from tests.support.published_tasks import disable_catalog_caches, publish
 from tests.support.secure_redis import secure_url
 
-pytestmark = pytest.mark.slow
-
 
 def define(name, **options):
     def run(account: str, units: int = 9) -> None: ...

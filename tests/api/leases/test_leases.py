@@ -12,8 +12,6 @@ from leaseforge.model.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from tests.api.support import RUN_ID, claim_job, claim_next, worker_report
 
-pytestmark = pytest.mark.slow
-
 
 async def listed(client, admin, **query):
     return (await client.get("/api/leases", params=query, headers=admin)).json()

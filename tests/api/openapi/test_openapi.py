@@ -20,8 +20,6 @@ from leaseforge_console.app import create_server_app
 from tests.api.conftest import SECRET, Bearer, Client
 from tests.api.test_routes import ROUTES
 
-pytestmark = pytest.mark.slow
-
 OPEN = {
     "/api/auth/login",
     "/api/auth/config",

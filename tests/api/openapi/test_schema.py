@@ -14,8 +14,6 @@ import pytest
 
 from tests.support.leaseforge_processes import SharedServer
 
-pytestmark = pytest.mark.slow
-
 SCHEMATHESIS = Path(sys.executable).with_name("schemathesis")
 
 # Nothing is left out without a reason:

@@ -15,8 +15,6 @@ from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, report_worker, settle, worker_report
 from tests.support import eventually
 
-pytestmark = pytest.mark.slow
-
 
 async def enqueue(
     client: Client, admin: dict[str, str], count: int, queue: str = "mail", **fields: object

@@ -13,8 +13,6 @@ from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_next, settle
 
-pytestmark = pytest.mark.slow
-
 PATH = "/api/schedules/digest%2Facme"
 JOB = {"type": "send_digest", "queue": "mail", "payload": {"to": "ada", "password": "hunter2"}}
 YEARLY = {"cron": "0 8 1 1 *", "timezone": "Europe/Berlin", "job": JOB}

@@ -23,8 +23,6 @@ from tests.support import eventually
 from tests.support.live_queue import LiveQueue
 from tests.support.memory import complete
 
-pytestmark = pytest.mark.slow
-
 LOOPS = {
     "alerts": (runtime, "run_alert_dispatcher"),
     "bulk": (runtime, "run_bulk_operations"),

@@ -8,8 +8,6 @@ from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import PASSWORD, Bearer, Client, serving
 
-pytestmark = pytest.mark.slow
-
 CSP = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
     "form-action 'self'; base-uri 'none'; frame-ancestors 'none'; object-src 'none'"

@@ -7,8 +7,6 @@ import pytest
 
 from tests.api.conftest import PASSWORD
 
-pytestmark = pytest.mark.slow
-
 SIZE = 3 * 1024 * 1024
 
 

@@ -19,8 +19,6 @@ from leaseforge_console.app import create_server_app
 from tests.api.conftest import PASSWORD, SECRET
 from tests.support import Process, eventually_sync, free_port
 
-pytestmark = pytest.mark.slow
-
 LEASEFORGE = Path(sys.executable).with_name("leaseforge")
 
 

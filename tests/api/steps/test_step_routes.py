@@ -8,8 +8,6 @@ from leaseforge_auth.access.permissions import Role
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import pass_deadline, save, start, start_children, steps_of, suspend
 
-pytestmark = pytest.mark.slow
-
 SECRET = b'{"id": 7, "api_key": "hunter2"}'
 
 

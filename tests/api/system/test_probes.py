@@ -19,8 +19,6 @@ from tests.cluster.redis_cluster import running_node
 from tests.support import start_server
 from tests.support.servers import chosen_binary
 
-pytestmark = pytest.mark.slow
-
 
 async def test_probes_say_that_all_is_well(client: Client) -> None:
     answers = {path: (await client.get(path)) for path in ("/livez", "/health", "/ready")}

@@ -16,8 +16,6 @@ from leaseforge_control.incidents import rules
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, report_worker, settle
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def _drop_cached_incidents(app: Litestar) -> None:

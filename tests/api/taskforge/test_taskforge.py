@@ -19,8 +19,6 @@ from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, claim_next, kill_job, settle
 
-pytestmark = pytest.mark.slow
-
 BODY = {
     "type": "generate_pdf",
     "priority": 10,

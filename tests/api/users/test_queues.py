@@ -8,8 +8,6 @@ from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import read_account
 from tests.api.conftest import serving
 
-pytestmark = pytest.mark.slow
-
 ADA = {"username": "ada", "roles": ["operator"], "password": "correct horse battery"}
 
 

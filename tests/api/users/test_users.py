@@ -17,8 +17,6 @@ from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_auth.tokens.jwt import TokenKeys
 from tests.api.conftest import PASSWORD, PASSWORD_HASH, SECRET, Bearer, Client, serving
 
-pytestmark = pytest.mark.slow
-
 NEW = "another correct horse"
 ME = "/api/auth/me"
 MINUTES = 60

@@ -12,6 +12,8 @@ from tests.auth.oidc.conftest import HTML, begin, serving
 from tests.auth.oidc.providers.fake import ACCESS_TOKEN, CLIENT_SECRET
 from tests.auth.oidc.test_accounts import enter
 
+pytestmark = pytest.mark.slow
+
 CODE = "SplxlOBeZQQYbYS6WxSbIA"
 
 

@@ -4,16 +4,12 @@ import signal
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
-
 from leaseforge.features.embedded.server import EmbeddedServer
 from leaseforge.model.keys import system_key
 from leaseforge_cli.exit_codes import ExitCode
 from tests.support import Process
 from tests.support.leaseforge_processes import LEASEFORGE
 from tests.support.raw_client import raw_client
-
-pytestmark = pytest.mark.slow
 
 Start = Callable[..., Process]
 

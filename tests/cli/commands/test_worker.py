@@ -17,8 +17,6 @@ from tests.cli.conftest import Run
 from tests.support import Process, eventually_sync
 from tests.support.leaseforge_processes import LEASEFORGE
 
-pytestmark = pytest.mark.slow
-
 Start = Callable[..., Process]
 
 TASKS = """

@@ -15,8 +15,6 @@ from tests.console.browsing import Visitor, words
 from tests.console.conftest import PASSWORD, PASSWORD_HASH
 from tests.support.raw_client import raw_client
 
-pytestmark = pytest.mark.slow
-
 NEW = "another long password"
 _TOKEN = re.compile(r"lf_[0-9a-f]{16}_[A-Za-z0-9_-]{43}")
 

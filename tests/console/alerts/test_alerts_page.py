@@ -10,8 +10,6 @@ from tests.console.browsing import Visitor, hidden_fields, words
 from tests.support.raw_client import raw_client
 from tests.support.webhook import serve_webhook
 
-pytestmark = pytest.mark.slow
-
 NEW, RULE = "/console/alerts/new", "/console/alerts/rules/ops"
 
 

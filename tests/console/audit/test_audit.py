@@ -18,8 +18,6 @@ from tests.console.browsing import Visitor, words
 from tests.console.conftest import SECRET
 from tests.support.raw_client import raw_client
 
-pytestmark = pytest.mark.slow
-
 
 async def write(store: Store, *entries: Entry) -> None:
     trail = AuditTrail(store, Chain([SECRET]), keep=10_000)

@@ -2,8 +2,6 @@
 
 from dataclasses import replace
 
-import pytest
-
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.features.bulk.actions import count_open_operations, create_operation, get_operation, list_operations
 from leaseforge.model import limits
@@ -12,8 +10,6 @@ from tests.api.support import kill_job
 from tests.console.browsing import hidden_fields, words
 from tests.console.bulk.test_operations_pages import _allow_a_slow_machine, prepare, wait_for  # noqa: F401
 from tests.support.bulk_rounds import order
-
-pytestmark = pytest.mark.slow
 
 
 async def count_listed(store):

@@ -23,8 +23,6 @@ from tests.support.bulk_rounds import TOMORROW
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import start, start_children, suspend
 
-pytestmark = pytest.mark.slow
-
 DAY_MS = 86_400_000
 
 

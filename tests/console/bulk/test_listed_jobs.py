@@ -23,8 +23,6 @@ from tests.console.browsing import hidden_fields, words
 from tests.console.bulk.test_operations_pages import OPERATIONS, wait_for
 from tests.console.jobs.test_list import listed
 
-pytestmark = pytest.mark.slow
-
 QUEUES, TYPES, TAGS = ("mail-eu", "mail-us", "shop"), ("send", "charge"), ("vip", "eu")
 ERRORS = (("OSError", "timed out"), ("KeyError", "not found"), ("OSError", "no route to shop"))
 KINDS = ("ready", "held", "scheduled", "retrying", "running", "completed", "cancelled", "deleted", *["dead"] * 4) * 7

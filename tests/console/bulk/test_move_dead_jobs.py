@@ -2,8 +2,6 @@
 
 import re
 
-import pytest
-
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.core.transitions.worker import Outcome
@@ -11,8 +9,6 @@ from leaseforge.model.errors import JobNotFound
 from tests.api.support import claim_job, kill_job, settle
 from tests.console.browsing import words
 from tests.support.waiting import eventually
-
-pytestmark = pytest.mark.slow
 
 OPERATIONS = "/console/operations"
 

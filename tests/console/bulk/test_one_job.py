@@ -18,8 +18,6 @@ from tests.support.bulk_rounds import TOMORROW
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import finish_part
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def _allow_a_slow_machine(monkeypatch):

@@ -17,7 +17,6 @@ from tests.api.support import worker_report
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
 
-pytestmark = pytest.mark.slow
 PIDS = count(100)
 
 

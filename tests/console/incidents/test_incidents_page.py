@@ -18,8 +18,6 @@ from tests.console.browsing import Visitor, live_regions, words
 from tests.control.incidents.attempts import DOWN, age_last_errors, run_jobs
 from tests.support.raw_client import raw_client
 
-pytestmark = pytest.mark.slow
-
 
 async def open_incident(store: Store) -> str:
     await kill_job(store, "billing")

@@ -22,8 +22,6 @@ from tests.console.browsing import Visitor, hidden_fields, words
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
 
-pytestmark = pytest.mark.slow
-
 
 async def ready(store: Store) -> str:
     job = new_job("echo", {"a": 1}, queue="mail")

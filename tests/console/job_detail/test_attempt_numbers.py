@@ -13,8 +13,6 @@ from tests.support.raw_client import raw_client
 from tests.support.secure_redis import secure_url
 from tests.worker.workers import a_worker, ended, enqueue
 
-pytestmark = pytest.mark.slow
-
 
 def fail_until(attempt):
     if current_context().attempt < attempt:

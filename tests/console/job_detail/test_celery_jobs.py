@@ -8,8 +8,6 @@ from leaseforge.client.default import redirect_to
 from tests.engine.celery.support import isolated_adapter
 from tests.support.secure_redis import secure_url
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(("limit", "attempts"), [(None, "4 (task default)"), (9, "10")])
 async def test_page_shows_the_limit_of_retries_and_the_error_inside_the_retry(operator, redis_url, limit, attempts):

@@ -8,8 +8,6 @@ from leaseforge.core.transitions.job_actions import reschedule_job
 from leaseforge.model.validation import new_job
 from tests.console.browsing import hidden_fields
 
-pytestmark = pytest.mark.slow
-
 
 async def request_job(store):
     return (await store.run(enqueue_job(new_job("reindex", unique_key="shop", debounce_ms=600_000)))).id

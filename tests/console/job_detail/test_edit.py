@@ -21,8 +21,6 @@ from leaseforge_auth.audit.search import Filter, search
 from tests.api.support import claim_next, settle
 from tests.console.browsing import Visitor, hidden_fields, words
 
-pytestmark = pytest.mark.slow
-
 PAYLOAD = b'{"to": "ada@example.org", "amount": 12.50, "user": {"password": "hunter2", "name": "Ada"}}'
 AREA = re.compile(r'<textarea[^>]*name="payload"[^>]*>\n?(.*?)</textarea>', re.DOTALL)
 

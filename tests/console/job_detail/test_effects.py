@@ -17,8 +17,6 @@ from tests.api.support import report_worker
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import child_of, finish_part, save, start, start_children
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def queue(redis_url):

@@ -5,8 +5,6 @@ import json
 import re
 from typing import Any
 
-import pytest
-
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.worker import Outcome, log_call
 from leaseforge.model.validation import new_job
@@ -15,8 +13,6 @@ from leaseforge_console.job_detail.diff import MAX_ROWS
 from tests.api.support import claim_next, settle
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.console.job_detail.test_edit import edit, typed_in
-
-pytestmark = pytest.mark.slow
 
 TEXTS = [
     "<script>alert(1)</script>",

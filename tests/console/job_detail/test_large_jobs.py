@@ -7,8 +7,6 @@ from tests.console.browsing import Visitor
 from tests.console.job_detail.test_reveal import completed
 from tests.support.event_loop import record_threads
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(
     ("path", "function"),

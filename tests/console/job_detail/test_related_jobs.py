@@ -4,8 +4,6 @@ import html
 import re
 from dataclasses import replace
 
-import pytest
-
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.job_actions import cancel_call
 from leaseforge.features.batches.producer import add_to_batch, create_batch
@@ -13,8 +11,6 @@ from leaseforge.model.jobs import Parent
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.console.browsing import Visitor, words
-
-pytestmark = pytest.mark.slow
 
 
 async def test_a_follow_up_shows_its_removed_parent_and_its_sibling(operator: Visitor, store: Store) -> None:

@@ -18,8 +18,6 @@ from leaseforge_console.job_detail.downloads import as_file
 from tests.api.support import claim_next, settle
 from tests.console.browsing import Visitor, hidden_fields, words
 
-pytestmark = pytest.mark.slow
-
 SECRETS = {"password": "hunter2", "card": {"token": "tok_4242"}, "note": "plain", "amount": 12.5}
 
 

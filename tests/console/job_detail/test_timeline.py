@@ -20,8 +20,6 @@ from tests.console.sample import NOW, ago, attempt, job
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import finish_part, save, start, start_children, steps_of, suspend
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def queue(redis_url):

@@ -7,8 +7,6 @@ from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.console.browsing import Visitor
 
-pytestmark = pytest.mark.slow
-
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
 
 

@@ -20,8 +20,6 @@ from tests.control.actions.limited import limit_root
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import start, suspend
 
-pytestmark = pytest.mark.slow
-
 CALL = {"customer": 7003, "password": "hunter2", "to": "<ada>"}
 ROW = "customer 7003 · password [masked] · to <ada>"
 

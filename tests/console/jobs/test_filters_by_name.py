@@ -18,8 +18,6 @@ from tests.console.browsing import words
 from tests.console.conftest import PASSWORD, PASSWORD_HASH
 from tests.support.invalid_data import store_unchecked_job
 
-pytestmark = pytest.mark.slow
-
 QUEUES = ["queue:cards", "queue:mail", "queue:mail-eu"]
 TYPES = ['type:"send mail"', "type:shop.charge_card", *(f"type:sync{number}" for number in range(6))]
 

@@ -13,8 +13,6 @@ from leaseforge_auth.accounts.saved_views import list_views, save_view
 from leaseforge_auth.accounts.store import create_account
 from tests.console.browsing import Visitor, hidden_fields, words
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 async def _queue(store: Store, _clean: None) -> None:

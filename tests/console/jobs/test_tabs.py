@@ -20,8 +20,6 @@ from tests.support import eventually
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import start, suspend
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(("q", "total"), [("", 14), ("state:running", 12), ("state:waiting", 2)])
 def test_jobs_that_wait_in_a_worker_for_a_slot_count_as_waiting(q, total):

@@ -2,16 +2,12 @@
 
 from typing import Any
 
-import pytest
-
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.api.support import kill_job
 from tests.console.browsing import Visitor, words
 from tests.support.raw_client import raw_client
-
-pytestmark = pytest.mark.slow
 
 PAGES = (
     *("", "/queues", "/queues/fine", "/jobs", "/jobs?q=state:completed", "/jobs?q=type:echo"),

@@ -7,8 +7,6 @@ from leaseforge.model.jobs import JobState
 from leaseforge_console.queues import selection_routes
 from tests.support.live_queue import LiveQueue, trim_call
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def queue(redis_url):

@@ -16,8 +16,6 @@ from leaseforge.model.validation import new_job
 from tests.api.support import worker_report
 from tests.console.browsing import hidden_fields, words
 
-pytestmark = pytest.mark.slow
-
 PAGE = "/console/queues/mail"
 KEY = "a&b <c>"
 

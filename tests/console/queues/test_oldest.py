@@ -11,8 +11,6 @@ from leaseforge_console.queues import views
 from leaseforge_console.tables import TableQuery
 from tests.console import sample
 
-pytestmark = pytest.mark.slow
-
 
 def row(name, *, held=0, **fields):
     info = replace(sample.queue(name, **fields), held=held)

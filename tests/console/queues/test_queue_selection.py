@@ -11,8 +11,6 @@ from leaseforge_auth.accounts.store import create_account
 from tests.console.browsing import words
 from tests.console.conftest import PASSWORD, PASSWORD_HASH
 
-pytestmark = pytest.mark.slow
-
 DIALOG, ALL = "/console/selected-queues", ["billing", "mail", "media"]
 TOMORROW = (datetime.now(UTC) + timedelta(days=1)).replace(second=0, microsecond=0)
 

@@ -19,8 +19,6 @@ from tests.support.ports import free_port
 from tests.support.raw_client import raw_client
 from tests.support.server_reports import HEALTHY, MEMORY
 
-pytestmark = pytest.mark.slow
-
 
 def test_slow_calls_are_grouped_by_script_with_the_slowest_first() -> None:
     calls = (SlowCall(ago(1), 40, "KEYS"), SlowCall(ago(5), 20, "claim"), SlowCall(ago(9), 90, "claim"))

@@ -1,11 +1,7 @@
 """The field Queues of accounts and tokens."""
 
-import pytest
-
 from leaseforge_auth.accounts.store import account_info
 from tests.console.browsing import words
-
-pytestmark = pytest.mark.slow
 
 
 async def test_an_administrator_sets_changes_and_removes_the_queues_of_an_account(admin, store):

@@ -13,8 +13,6 @@ from leaseforge_auth.audit.search import Filter, search
 from tests.console.browsing import Visitor, words
 from tests.console.conftest import PASSWORD, PASSWORD_HASH
 
-pytestmark = pytest.mark.slow
-
 _SECRET = re.compile(r'<code id="secret"[^>]*>([^<]+)</code>')
 ASKS_FOR_PASSWORD = 200
 

@@ -28,8 +28,6 @@ from tests.support import eventually
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import finish_part, save, start, steps_of, suspend
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def queue(redis_url):

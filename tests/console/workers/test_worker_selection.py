@@ -3,7 +3,6 @@
 import re
 from datetime import UTC, datetime, timedelta
 
-import pytest
 from msgspec.structs import replace
 
 from leaseforge.core.transitions.queue_actions import configure_queue
@@ -15,8 +14,6 @@ from leaseforge_control.incidents.rules import SEE_WORKERS
 from leaseforge_control.incidents.store import sync_incidents
 from tests.api.support import worker_report
 from tests.console.browsing import words
-
-pytestmark = pytest.mark.slow
 
 DIALOG = "/console/selected-workers"
 

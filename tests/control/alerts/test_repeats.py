@@ -18,6 +18,8 @@ from tests.console.sample import snapshot, worker
 from tests.control.alerts.test_delivery import SENDER, WARNING, add_rule
 from tests.support.webhook import serve_webhook
 
+pytestmark = pytest.mark.slow
+
 TROUBLE = replace(WARNING, count=3, unit="jobs failed")
 WORSE = replace(TROUBLE, is_critical=True, count=4)
 

@@ -23,6 +23,8 @@ from tests.support.server_reports import HEALTHY
 from tests.support.servers import chosen_binary
 from tests.support.waiting import eventually_sync
 
+pytestmark = pytest.mark.slow
+
 SAFE, CHECKED = (datetime(2026, 1, 1, 9, 30, second, tzinfo=UTC) for second in (5, 8))
 LOSS = FailoverLoss(SAFE, CHECKED, has_lost_writes=True, missing_jobs={})
 

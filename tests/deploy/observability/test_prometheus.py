@@ -13,8 +13,6 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.deploy.observability.conftest import DEPLOY, Installation, Prometheus
 from tests.support import eventually_sync
 
-pytestmark = pytest.mark.slow
-
 ROOT = Path(__file__).parents[3]
 VARIABLES = {"$__rate_interval": "1m", "$__range": "1h", "$queue": ".*"}
 _NAME = re.compile(r"\b(?:leaseforge_\w+|up)\b")

@@ -14,6 +14,8 @@ from leaseforge_control.background.bulk_runner import BulkRunner
 from tests.api.conftest import SECRET
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 
 async def with_runner(runner: BulkRunner, call: Any) -> Any:
     waiting = asyncio.create_task(call)

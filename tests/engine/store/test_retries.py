@@ -33,6 +33,8 @@ from tests.support import eventually_sync, free_port
 from tests.support.live_queue import LiveQueue
 from tests.support.proxy import Proxy
 
+pytestmark = pytest.mark.slow
+
 
 @contextmanager
 def later(heal: Callable[[], object], after: Callable[[], bool]) -> Iterator[None]:

@@ -22,6 +22,8 @@ from tests.engine.store.any_store import open_store
 from tests.support.proxy import Proxy, calls_of, every_third
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
+
 MB = 1_000_000
 
 

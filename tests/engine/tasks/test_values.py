@@ -142,6 +142,7 @@ def check(send, value, exact, is_plain):
 
 
 @WAYS
+@pytest.mark.slow
 def test_ordinary_value_arrives_equal_or_is_refused(send):
     for value, exact in PLAIN + OTHERS:
         check(send, value, exact, (value, exact) in PLAIN)

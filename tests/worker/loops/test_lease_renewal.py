@@ -185,6 +185,7 @@ def hold_gil(seconds: float) -> None:
     any(map(end.__lt__, iter(time.monotonic, None)))
 
 
+@pytest.mark.slow
 def test_a_lost_lease_names_the_task_that_held_the_gil() -> None:
     """Also the one whose settlement was refused before the renewal thread ran again."""
     store = Explained()
@@ -209,6 +210,7 @@ def test_a_lost_lease_names_the_task_that_held_the_gil() -> None:
     assert cause[1] in [line["cause"] for line in logs if line["event"] == "worker_stalled"]
 
 
+@pytest.mark.slow
 def test_a_slow_redis_is_no_stall() -> None:
     class Slow(Explained):
         def run(self, call: Any, /) -> Any:

@@ -21,6 +21,8 @@ from leaseforge_worker.processes.supervisor import ProcessesFailed, ProcessSuper
 from leaseforge_worker.settings import WorkerSettings
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
+
 # argv: the descriptor of the parent's socket. `life` counts the starts: the file `lives` grows by a byte at each.
 PROGRAM = """
 import os, signal, socket, sys

@@ -15,6 +15,8 @@ from tests.support.raw_client import raw_client
 from tests.worker import workers
 from tests.worker.workers import a_worker, all_ended, counts, ended, enqueue, many, the_job, until
 
+pytestmark = pytest.mark.slow
+
 started: list[str] = []
 
 

@@ -13,6 +13,8 @@ from leaseforge.store.sync_store import connect_sync
 from tests.support.live_queue import LEASE_MS, LiveQueue
 from tests.support.sample_calls import sample_calls
 
+pytestmark = pytest.mark.slow
+
 SETS = {str(state) for state in JobState}
 WRITING = ("enqueue", "exchange", "renew", "sweep", "trim", "resume", "purge", "retry", "delete")
 KEYS = [(script, name) for script in WRITING for name, _ in sample_calls()[script].keys]

@@ -7,7 +7,7 @@ from fnmatch import fnmatchcase
 import structlog
 
 from leaseforge.model.limits import MAX_QUEUES, MAX_TYPE_BYTES
-from leaseforge.model.validation import name_problems, queue_name_problem
+from leaseforge.model.names import name_problems, queue_name_problem
 from leaseforge.observability import log_events
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.registry import Registry

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from leaseforge.model.limits import MAX_QUEUES
-from leaseforge.model.validation import queue_name_problem
+from leaseforge.model.names import queue_name_problem
 
 EVERY = "*"
 MAX_WEIGHT = 1000

@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class EnqueueTaskRequest(_message.Message):
-    __slots__ = ("task_type", "payload", "max_retries", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "key", "key_limit", "expires_seconds", "debounce_seconds", "debounce_for_seconds", "ordered", "cost")
+    __slots__ = ("task_type", "payload", "max_retries", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "key", "key_limit", "expires_seconds", "debounce_seconds", "debounce_for_seconds", "ordered", "cost", "timeout_seconds", "retry_delay_seconds", "max_retry_delay_seconds", "keep_result_seconds", "unique_ttl_seconds", "scheduled_at", "expires_at", "durability")
     TASK_TYPE_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     MAX_RETRIES_FIELD_NUMBER: _ClassVar[int]
@@ -26,6 +26,14 @@ class EnqueueTaskRequest(_message.Message):
     DEBOUNCE_FOR_SECONDS_FIELD_NUMBER: _ClassVar[int]
     ORDERED_FIELD_NUMBER: _ClassVar[int]
     COST_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    RETRY_DELAY_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    MAX_RETRY_DELAY_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    KEEP_RESULT_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    UNIQUE_TTL_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    SCHEDULED_AT_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_FIELD_NUMBER: _ClassVar[int]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
     task_type: str
     payload: bytes
     max_retries: int
@@ -43,7 +51,15 @@ class EnqueueTaskRequest(_message.Message):
     debounce_for_seconds: float
     ordered: bool
     cost: float
-    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_retries: _Optional[int] = ..., delay_seconds: _Optional[int] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ..., expires_seconds: _Optional[float] = ..., debounce_seconds: _Optional[float] = ..., debounce_for_seconds: _Optional[float] = ..., ordered: _Optional[bool] = ..., cost: _Optional[float] = ...) -> None: ...
+    timeout_seconds: float
+    retry_delay_seconds: float
+    max_retry_delay_seconds: float
+    keep_result_seconds: float
+    unique_ttl_seconds: float
+    scheduled_at: float
+    expires_at: float
+    durability: str
+    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_retries: _Optional[int] = ..., delay_seconds: _Optional[int] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ..., expires_seconds: _Optional[float] = ..., debounce_seconds: _Optional[float] = ..., debounce_for_seconds: _Optional[float] = ..., ordered: _Optional[bool] = ..., cost: _Optional[float] = ..., timeout_seconds: _Optional[float] = ..., retry_delay_seconds: _Optional[float] = ..., max_retry_delay_seconds: _Optional[float] = ..., keep_result_seconds: _Optional[float] = ..., unique_ttl_seconds: _Optional[float] = ..., scheduled_at: _Optional[float] = ..., expires_at: _Optional[float] = ..., durability: _Optional[str] = ...) -> None: ...
 
 class EnqueueTaskResponse(_message.Message):
     __slots__ = ("task_id", "status", "timestamp")
@@ -56,7 +72,7 @@ class EnqueueTaskResponse(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., status: _Optional[str] = ..., timestamp: _Optional[int] = ...) -> None: ...
 
 class NewTask(_message.Message):
-    __slots__ = ("task_type", "payload", "max_attempts", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "timeout_seconds", "key", "key_limit", "expires_seconds", "debounce_seconds", "debounce_for_seconds", "ordered", "cost")
+    __slots__ = ("task_type", "payload", "max_attempts", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "timeout_seconds", "key", "key_limit", "expires_seconds", "debounce_seconds", "debounce_for_seconds", "ordered", "cost", "retry_delay_seconds", "max_retry_delay_seconds", "keep_result_seconds", "unique_ttl_seconds", "scheduled_at", "expires_at", "durability")
     TASK_TYPE_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
@@ -75,6 +91,13 @@ class NewTask(_message.Message):
     DEBOUNCE_FOR_SECONDS_FIELD_NUMBER: _ClassVar[int]
     ORDERED_FIELD_NUMBER: _ClassVar[int]
     COST_FIELD_NUMBER: _ClassVar[int]
+    RETRY_DELAY_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    MAX_RETRY_DELAY_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    KEEP_RESULT_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    UNIQUE_TTL_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    SCHEDULED_AT_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_FIELD_NUMBER: _ClassVar[int]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
     task_type: str
     payload: bytes
     max_attempts: int
@@ -93,7 +116,14 @@ class NewTask(_message.Message):
     debounce_for_seconds: float
     ordered: bool
     cost: float
-    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., delay_seconds: _Optional[float] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., timeout_seconds: _Optional[float] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ..., expires_seconds: _Optional[float] = ..., debounce_seconds: _Optional[float] = ..., debounce_for_seconds: _Optional[float] = ..., ordered: _Optional[bool] = ..., cost: _Optional[float] = ...) -> None: ...
+    retry_delay_seconds: float
+    max_retry_delay_seconds: float
+    keep_result_seconds: float
+    unique_ttl_seconds: float
+    scheduled_at: float
+    expires_at: float
+    durability: str
+    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., delay_seconds: _Optional[float] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., timeout_seconds: _Optional[float] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ..., expires_seconds: _Optional[float] = ..., debounce_seconds: _Optional[float] = ..., debounce_for_seconds: _Optional[float] = ..., ordered: _Optional[bool] = ..., cost: _Optional[float] = ..., retry_delay_seconds: _Optional[float] = ..., max_retry_delay_seconds: _Optional[float] = ..., keep_result_seconds: _Optional[float] = ..., unique_ttl_seconds: _Optional[float] = ..., scheduled_at: _Optional[float] = ..., expires_at: _Optional[float] = ..., durability: _Optional[str] = ...) -> None: ...
 
 class EnqueueTasksRequest(_message.Message):
     __slots__ = ("tasks",)

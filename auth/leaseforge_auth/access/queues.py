@@ -6,7 +6,7 @@ from functools import lru_cache
 from leaseforge.common.text import truncate
 from leaseforge.common.typed_text import split_list, trim
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.validation import queue_name_problem
+from leaseforge.model.names import queue_name_problem
 from leaseforge_auth.access.permissions import Role
 
 Queues = tuple[str, ...] | None

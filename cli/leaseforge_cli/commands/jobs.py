@@ -8,6 +8,7 @@ import click
 from leaseforge.common.text import plural
 from leaseforge.features.bulk.model import BulkAction
 from leaseforge.model import limits
+from leaseforge.model.options import OPTIONS
 from leaseforge.model.query import STATE_NAMES
 from leaseforge.model.steps import StepKind
 from leaseforge_cli.api_client.bulk import print_result, run_bulk_operation
@@ -31,8 +32,8 @@ from leaseforge_cli.api_client.output import (
     search_options,
     yes_option,
 )
-from leaseforge_cli.commands.enqueue import DELAY
 from leaseforge_cli.commands.import_jobs import import_jobs
+from leaseforge_cli.commands.job_flags import describe_input
 from leaseforge_cli.commands.steps import approve, from_step_option, reject, signal, skip, steps
 
 COLUMNS: Columns = {
@@ -217,7 +218,7 @@ def reprioritise(ids: tuple[str, ...], priority: int, reason: str | None) -> int
 @jobs.command()
 @ids_argument
 @at_option
-@click.option("--delay", type=DELAY, metavar="DURATION", help="time from now, such as 5m; 0 runs the jobs now")
+@click.option("--delay", help="time from now, such as 5m; 0 runs the jobs now", **describe_input(OPTIONS["delay"].type))
 @reason_option
 def reschedule(ids: tuple[str, ...], at: str | None, delay: float | None, reason: str | None) -> int:
     """Give waiting or delayed jobs a new start time, earlier or later."""

@@ -8,6 +8,7 @@ import msgspec
 
 from leaseforge.common.config import seconds
 from leaseforge.model.errors import BadInput
+from leaseforge.model.options import OPTIONS
 from leaseforge.model.schedule import MAX_PREVIEW, Missed, Overlap, Schedule
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.files import read_payload
@@ -29,7 +30,7 @@ from leaseforge_cli.api_client.output import (
     reason_option,
     yes_option,
 )
-from leaseforge_cli.commands.enqueue import COST, TIMEOUT
+from leaseforge_cli.commands.job_flags import job_flags
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 DAY_S = 86_400
@@ -49,7 +50,7 @@ RUN_COLUMNS: Columns = {
     "missed before": lambda run: run["missed"],
     "job": lambda run: run["job_id"],
 }
-JOB_OPTIONS = ("queue", "priority", "key", "cost", "max_attempts", "timeout_seconds", "tags")
+JOB_OPTIONS = ("queue", "priority", "key", "cost", "max_attempts", "timeout", "tags")
 
 name_argument = click.argument("name")
 queue_option = click.option("--queue", help="needed if several queues have a schedule of this name")
@@ -138,15 +139,7 @@ def preview(cron: str | None, every_seconds: float | None, timezone: str, count:
 )
 @click.option("--overlap", type=click.Choice(get_args(Overlap)), help="if the last job has not ended  [default: skip]")
 @click.option("--missed", type=click.Choice(get_args(Missed)), help="after a time without workers  [default: run_once]")
-@click.option("--queue", help="queue of the jobs  [default: set by the task]")
-@click.option("--priority", type=int, help="jobs with a higher priority run first  [default: set by the task]")
-@click.option("--key", help="jobs with different keys take turns  [default: set by the task]")
-@click.option(
-    "--cost", type=COST, metavar="UNITS", help="units of a rate that each start uses  [default: set by the task]"
-)
-@click.option("--max-attempts", type=int, help="failures before a job is dead  [default: set by the task]")
-@click.option("--timeout", "timeout_seconds", type=TIMEOUT, metavar="SECONDS", help="time limit for one attempt")
-@click.option("--tag", "tags", multiple=True, help="tag; repeat for several")
+@job_flags(JOB_OPTIONS)
 @reason_option
 @json_option
 def save(name: str, type: str | None, payload: str, as_json: bool, **options: Any) -> None:
@@ -155,7 +148,7 @@ def save(name: str, type: str | None, payload: str, as_json: bool, **options: An
     Without TYPE, an existing schedule keeps its job. Other options that you omit return to their defaults.
     """
     request = {field: value for field, value in options.items() if value not in (None, ())}
-    job = {field: request.pop(field) for field in JOB_OPTIONS if field in request}
+    job = {field: request.pop(field) for name in JOB_OPTIONS if (field := OPTIONS[name].api) in request}
     if type is not None:
         request["job"] = job | {"type": type, "payload": msgspec.Raw(read_payload(payload))}
     elif job:

@@ -1,11 +1,12 @@
-"""The rule by which a job that was created by name inherits the options of its task."""
+"""The rule by which a job gets the options of its task, and the options that tasks publish for jobs by name."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime
 from enum import IntEnum
 from fnmatch import fnmatchcase
-from typing import Any, Literal
+from functools import lru_cache, partial
+from typing import Any, Literal, Self
 from uuid import UUID
 
 import msgspec
@@ -13,7 +14,9 @@ import msgspec
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_request import NewJob, copy_job
 from leaseforge.model.limits import MAX_KEY_BYTES
-from leaseforge.model.validation import check_job, name_problems
+from leaseforge.model.names import name_problems
+from leaseforge.model.options import OPTIONS, find_conflicts, to_fields, without_options
+from leaseforge.model.validation import check_job, list_options
 
 DEFAULT_QUEUE = "default"
 EVERY_QUEUE = "*"
@@ -55,7 +58,7 @@ class Computed(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.default
 
 
-class TaskOptions(msgspec.Struct, frozen=True, omit_defaults=True):
+class TaskOptions(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True):
     """The options that a task declares for its jobs."""
 
     app: str = ""
@@ -79,6 +82,28 @@ class TaskOptions(msgspec.Struct, frozen=True, omit_defaults=True):
     def effective_key_limit(self) -> int | None:
         """The number of its jobs with one key that may run at once."""
         return 1 if self.ordered else self.key_limit
+
+    @classmethod
+    def of(cls, declared: Mapping[str, Any], **facts: Any) -> Self:
+        """Creates it from a mapping of options."""
+        return cls(**{_PUBLISHED[name]: value for name, value in declared.items()}, **facts)
+
+
+_PUBLISHED = {
+    name: published
+    for name, option in OPTIONS.items()
+    for published in (name, option.field)
+    if published in TaskOptions.__struct_fields__
+}
+"""The options that a task stores with its jobs, and their fields in `TaskOptions`."""
+DECLARED_OPTIONS = frozenset(_PUBLISHED) - {"queue", "priority"}
+"""Those of them that a plain job lacks."""
+
+
+@lru_cache(maxsize=1024)
+def _list_declared(task: TaskOptions) -> frozendict[str, Any]:
+    values = ((name, getattr(task, _PUBLISHED[name])) for name in _PUBLISHED if name != "queue")
+    return frozendict({name: value for name, value in values if value or (name == "cost" and value == 0)})
 
 
 class VersionState(IntEnum):
@@ -194,15 +219,29 @@ def without_duplicate_rules(job: NewJob) -> NewJob:
     return replace(job, inherits=job.inherits - {"unique", "ordered"}) if job.inherits else job
 
 
+def merge_options(
+    job_type: str, declared: Mapping[str, Any], given: Mapping[str, Any], compute: Callable[[str], Any]
+) -> dict[str, Any]:
+    """Returns the options that a task adds to those of a caller. `compute` runs its function for an option.
+
+    A unique key starts with the task's name, because the tasks of a queue share its unique keys.
+    """
+    added = {}
+    for name, value in declared.items():
+        if name not in given:
+            value = compute(name) if callable(value) or type(value) is Computed else value
+            added[name] = f"{job_type}:{value}" if name == "unique" and value else value
+    return added
+
+
 def apply_options(
     job: NewJob, task: TaskOptions | None, queue: str, compute: Callable[[str], Any] | None = None
 ) -> NewJob:
-    """Returns the job in `queue`, with the options of its task wherever the caller has set none. Raises BadInput.
+    """Returns a job by name in `queue`, with the options of its task wherever the caller has set none. Raises BadInput.
 
-    An option of the task is left out if it cannot be combined with one of the caller. With the task's code at hand,
-    `compute` returns the value of its function for `key`, `unique` or `cost`, or None.
+    With the task's code at hand, `compute` returns the value of its function for an option, or None.
     """
-    values = None if task is None else _inherit_values(job, task, compute)
+    values = {} if task is None else _inherit_fields(job, task, compute)
     if not values and queue == job.queue:
         return job
     completed = copy_job(job)
@@ -215,70 +254,51 @@ def apply_options(
     return check_job(completed)
 
 
-def _inherit_values(job: NewJob, task: TaskOptions, compute: Callable[[str], Any] | None) -> dict[str, Any]:
-    values: dict[str, Any] = {}
-    if task.priority and "priority" in job.inherits and not job.priority:
-        values["priority"] = task.priority
-    if (task.expires_ms or task.expires_at) and job.expires_ms is None and job.expires_at is None:
-        values.update(expires_ms=task.expires_ms, expires_at=task.expires_at)
+def _inherit_fields(job: NewJob, task: TaskOptions, compute: Callable[[str], Any] | None) -> dict[str, Any]:
+    fields = {}
     if task.has_max_attempts and "max_attempts" in job.inherits:
-        values["options"] = replace(job.options, max_attempts=None)  # the worker applies the task's
-    if task.key or task.key_limit or task.ordered or task.unique or task.debounce_ms or task.cost is not None:
-        computed = _inherit_computed_options(job, task, compute)
-        values |= {name: value for name, value in computed.items() if value != getattr(job, name)}
-    return values
+        fields["options"] = replace(job.options, max_attempts=None)  # the worker applies the task's
+    if not (declared := _list_declared(task)):
+        return fields
+    given = list_options(job) | ({"priority": job.priority} if job.priority else {})
+    usable = _find_usable(job, declared, given)
+    added = merge_options(job.type, usable, given, partial(_compute_for_payload, job, declared, compute))
+    needed = {OPTIONS[name].needs for name in added} - given.keys()
+    missing = [name for name in ("key", "cost", "unique") if added.get(name) is None and name in needed | added.keys()]
+    if "key" in missing and "key" not in needed:  # the job then has no fairness key
+        missing.remove("key")
+        del added["key"]
+    if missing:
+        is_in_worker = compute is not None
+        raise BadInput(
+            [FieldProblem(name, _describe_missing(job.type, declared.get(name), is_in_worker)) for name in missing]
+        )
+    return fields | to_fields(added)
 
 
-def _inherit_computed_options(job: NewJob, task: TaskOptions, compute: Callable[[str], Any] | None) -> dict[str, Any]:
-    problems: list[FieldProblem] = []
+def _find_usable(job: NewJob, declared: Mapping[str, Any], given: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Leaves out the options that the caller has declined, or that cannot be combined with the caller's."""
+    left_out = {"priority", "key", "ordered", "unique"} - job.inherits
+    if given:
+        conflicts = find_conflicts({**declared, **given})
+        left_out.update(each.other if each.name in given else each.name for each in conflicts)
+    if "ordered" in left_out and "ordered" in declared and "one_at_a_time" in job.inherits:
+        declared = {**declared, "key_limit": 1}  # a job that cannot keep the order still runs alone
+    return without_options(declared, left_out) if left_out else declared
 
-    def value_of(option: str, *, is_required: bool = True) -> Any:
-        value = declared = getattr(task, option)
-        if isinstance(declared, Computed):
-            value = declared.read(job.payload) if compute is None else compute(option)
-        if option != "cost":
-            value = str(value) if type(value) in (int, UUID) else value
-            value = None if name_problems(option, value, MAX_KEY_BYTES) else value
-        if value is None and is_required:
-            problems.append(FieldProblem(option, _describe_missing(job.type, declared, is_in_worker=bool(compute))))
+
+def _compute_for_payload(
+    job: NewJob, declared: Mapping[str, Any], compute: Callable[[str], Any] | None, name: str
+) -> Any:
+    """Returns None for a key that is missing or invalid."""
+    value = declared[name].read(job.payload) if compute is None else compute(name)
+    if name == "cost":
         return value
-
-    values: dict[str, Any] = {}
-    if "key" in job.inherits:
-        values |= _inherit_key_rules(job, task)
-        if job.key is None:
-            values["key"] = value_of("key", is_required=any(values.values()))
-    if task.cost is not None and job.cost is None:
-        values["cost"] = value_of("cost")
-    if "unique" in job.inherits:
-        values |= _inherit_debounce(job, task)
-        if job.unique_key is None and (task.unique is not None or "debounce_ms" in values):
-            values["unique_key"] = f"{job.type}:{value_of('unique')}"
-    if problems:
-        raise BadInput(problems)
-    return values
+    value = str(value) if type(value) in (int, UUID) else value
+    return None if name_problems(name, value, MAX_KEY_BYTES) else value
 
 
-def _inherit_key_rules(job: NewJob, task: TaskOptions) -> dict[str, Any]:
-    if job.ordered:
-        return {}
-    if task.ordered and "ordered" in job.inherits and job.key_limit in (None, 1) and not job.debounce_ms:
-        return {"ordered": True}
-    # A job that cannot keep the order still runs alone, unless its caller has declined the order.
-    limit = 1 if task.ordered and "one_at_a_time" in job.inherits else task.key_limit
-    return {"key_limit": limit} if job.key_limit is None else {}
-
-
-def _inherit_debounce(job: NewJob, task: TaskOptions) -> dict[str, Any]:
-    debounce_ms = job.debounce_ms or task.debounce_ms
-    if debounce_ms is None or job.delay_ms or job.at or job.ordered:
-        return {}
-    has_room = task.debounce_for_ms is not None and task.debounce_for_ms >= debounce_ms
-    debounce_for_ms = job.debounce_for_ms or (task.debounce_for_ms if has_room else None)
-    return {"debounce_ms": debounce_ms, "debounce_for_ms": debounce_for_ms}
-
-
-def _describe_missing(job_type: str, function: Computed | None, *, is_in_worker: bool) -> str:
+def _describe_missing(job_type: str, function: Computed | None, is_in_worker: bool) -> str:
     if function is None:
         return f"is required: the other options of task '{job_type}' need it"
     if function.name:

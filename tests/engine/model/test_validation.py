@@ -11,7 +11,8 @@ import pytest
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, PayloadTooLarge
 from leaseforge.model.jobs import NewJob, Options
-from leaseforge.model.validation import BYTES, JSON, check_job, is_job_id, new_job, plain_job
+from leaseforge.model.names import is_job_id
+from leaseforge.model.validation import BYTES, JSON, check_job, new_job, plain_job
 
 SOON = datetime.now(UTC) + timedelta(hours=1)
 TRACEPARENT = "00-" + "a" * 32 + "-" + "b" * 16 + "-01"

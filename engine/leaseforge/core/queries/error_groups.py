@@ -11,7 +11,7 @@ from leaseforge.model import limits
 from leaseforge.model.decoding import datetime_or_epoch
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ErrorGroup, Seconds
-from leaseforge.model.validation import check_queue_name
+from leaseforge.model.names import check_queue_name
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 _HOURS = 48

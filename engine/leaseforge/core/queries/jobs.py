@@ -10,7 +10,7 @@ from leaseforge.model.decoding import read_fields, read_job, read_log_line
 from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
 from leaseforge.model.jobs import Job, JobState, LogLine
 from leaseforge.model.keys import queue_key
-from leaseforge.model.validation import check_queue_name, is_job_id
+from leaseforge.model.names import check_queue_name, is_job_id
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 WHOLE_JOBS_AT_ONCE = 8

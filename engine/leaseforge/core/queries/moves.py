@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from leaseforge.core.queries.find_queues import find_queues_with
 from leaseforge.model.errors import JobNotFound
-from leaseforge.model.validation import is_job_id
+from leaseforge.model.names import is_job_id
 from leaseforge.store.call import Call, Pause, Pipeline, Plan, script_call
 
 ARRIVAL_TIMEOUT_S = 10.0

@@ -6,8 +6,8 @@ from typing import Any
 from leaseforge.core.queries.jobs import Page, check_page, get_job_summary
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.model.errors import JobNotFound
+from leaseforge.model.names import check_queue_name, is_job_id
 from leaseforge.model.steps import MAX_STEPS, OpenApproval, Step, StepNotFound, StoredSteps, check_step, read_steps
-from leaseforge.model.validation import check_queue_name, is_job_id
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 MAX_APPROVALS = 1000

@@ -6,7 +6,7 @@ from operator import attrgetter
 from leaseforge.core.queries.jobs import get_job_summary, job_reader
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, JobState
-from leaseforge.model.validation import is_job_id
+from leaseforge.model.names import is_job_id
 from leaseforge.store.call import Call, Plan, Watch, script_call
 
 _watched_fields = attrgetter("state", "rev", "progress", "members")

@@ -3,7 +3,7 @@
 from leaseforge.core.queries.error_groups import check_group
 from leaseforge.model.errors import ErrorGroupNotFound
 from leaseforge.model.jobs import ResultCode
-from leaseforge.model.validation import check_queue_name
+from leaseforge.model.names import check_queue_name
 from leaseforge.store.call import Plan, read_result_code, script_call
 
 

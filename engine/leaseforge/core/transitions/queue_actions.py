@@ -19,9 +19,10 @@ from leaseforge.model.errors import (
 )
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.mistakes import warn
+from leaseforge.model.names import check_queue_name
 from leaseforge.model.queue_limits import LIMIT_NAMES, check_limits
 from leaseforge.model.schedule import to_unix_ms
-from leaseforge.model.validation import check_key, check_queue_name, check_reason
+from leaseforge.model.validation import check_option, check_reason
 from leaseforge.store.call import Call, Plan, read_result_code, replicated, script_call
 
 _MAX_HOLD_CALLS = 1000
@@ -138,7 +139,7 @@ def pause_queue(
     if key is None:
         result = yield from replicated(pause_call(queue, until_ms, user, may_shorten=may_shorten, reason=reason))
         return _check_found(queue, result)
-    call = pause_key_call(queue, check_key(key), until_ms, user, may_shorten=may_shorten, reason=reason)
+    call = pause_key_call(queue, check_option("key", key), until_ms, user, may_shorten=may_shorten, reason=reason)
     result = _check_found(queue, (yield from replicated(call)))
     if result is ResultCode.REFUSED:
         message = f"cannot be paused: {queue} has {limits.MAX_PAUSED_KEYS} paused keys. Resume one, or pause the queue"
@@ -153,7 +154,9 @@ def pause_queue(
 def resume_queue(queue: str, *, key: str | None = None) -> Plan[ResultCode]:
     """Ends the pause of a queue or of one of its keys: ok or already_done. Raises BadInput, QueueNotFound."""
     name = check_queue_name(queue)
-    result = yield from replicated(resume_call(name) if key is None else resume_key_call(name, check_key(key)))
+    result = yield from replicated(
+        resume_call(name) if key is None else resume_key_call(name, check_option("key", key))
+    )
     return _check_found(queue, result)
 
 
@@ -206,7 +209,7 @@ def configure_call(queue: str, changes: Mapping[str, float | None]) -> Call[bool
 
 def forgive_debt(queue: str, *, key: str | None = None) -> Plan[ResultCode]:
     """Forgives the debt of a queue or of one of its keys: ok or already_done. Raises BadInput, QueueNotFound."""
-    call = forgive_debt_call(check_queue_name(queue), "" if key is None else check_key(key))
+    call = forgive_debt_call(check_queue_name(queue), "" if key is None else check_option("key", key))
     return _check_found(queue, (yield from replicated(call)))
 
 

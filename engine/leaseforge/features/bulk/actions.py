@@ -42,8 +42,8 @@ from leaseforge.model.errors import (
     TooManyOwnOperations,
 )
 from leaseforge.model.jobs import ResultCode
+from leaseforge.model.names import queue_name_problem
 from leaseforge.model.query import MAX_QUERY_LENGTH
-from leaseforge.model.validation import queue_name_problem
 from leaseforge.store.call import Pipeline, Plan, ReplicaWait, replicated
 
 MAX_ID_BYTES = 64

@@ -5,8 +5,8 @@ from datetime import datetime
 
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.tables import FIRST_ID, HAS_SEARCH_VALUES, read_record_fields
+from leaseforge.model.names import is_job_id
 from leaseforge.model.query import WORD, Condition, word_tags
-from leaseforge.model.validation import is_job_id
 
 _IDS_AT_ONCE = 50_000
 _RECORDS_AT_ONCE = 100

@@ -12,7 +12,7 @@ from leaseforge.features.journal.tables import HAS_SEARCH_VALUES, lock_cursor, m
 from leaseforge.model.decoding import read_job
 from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
 from leaseforge.model.jobs import ENDED, Job, JobState
-from leaseforge.model.validation import is_job_id
+from leaseforge.model.names import is_job_id
 from leaseforge.store.async_store import Store
 
 # The table has no index for ids alone. This looks for the id in each queue, by the primary key.

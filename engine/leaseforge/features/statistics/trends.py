@@ -23,7 +23,7 @@ from leaseforge.features.statistics.history import (
 from leaseforge.features.statistics.releases import Release, record_releases, record_rollbacks
 from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.keys import SYSTEM
-from leaseforge.model.validation import check_queue_name
+from leaseforge.model.names import check_queue_name
 from leaseforge.store.call import Pipeline, Plan
 
 MAX_HISTORY_S = KEPT_BUCKETS[BucketSize.DAY] * DAY_S

@@ -13,7 +13,7 @@ from leaseforge.model.decoding import datetime_or_epoch, datetime_or_none
 from leaseforge.model.errors import WorkerNotFound
 from leaseforge.model.keys import SYSTEM, system_key
 from leaseforge.model.limits import MAX_LEASE_MS
-from leaseforge.model.validation import is_job_id
+from leaseforge.model.names import is_job_id
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call, read_key_call, read_result_code, script_call
 

@@ -152,6 +152,8 @@ def test_the_commands_a_job_takes_are_those_of_the_page(commands: Commands) -> N
 def test_every_command_stands_on_the_page(commands: Commands) -> None:
     named = {word.lower() for line in _rows() for word in re.findall(r"`([A-Z]+)`", line)}
 
+    assert commands.enqueue
+    assert commands.exchange
     assert set(commands.enqueue) | set(commands.exchange) <= named
 
 

@@ -46,6 +46,7 @@ def deaths(live_queue: LiveQueue, arrange: Callable[[], None], plan: Callable[[]
         live_queue.raw.flushdb()
         arrange()
         if not die_after(live_queue, plan(), calls):
+            assert calls, "the plan makes no call"
             return
         yield calls
         calls += 1

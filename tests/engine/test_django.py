@@ -278,7 +278,7 @@ def test_failed_task_is_retried_with_signals_for_each_attempt(tasks: Any, redis_
 
     result = tasks.fail_once.get_result(job_id)
     assert (result.return_value, result.attempts) == (job_id, 2)
-    assert all(result.worker_ids)
+    assert [bool(worker_id) for worker_id in result.worker_ids] == [True, True]
     assert [error.exception_class for error in result.errors] == [PermissionDenied]
     assert statuses == ["READY", "RUNNING", "FAILED", "RUNNING", "SUCCESSFUL"]
 

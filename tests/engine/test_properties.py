@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from leaseforge.common.text import truncate
@@ -114,6 +114,7 @@ def test_text_of_any_script_comes_back_as_it_was(
 
 @few
 @given(steps=st.lists(st.sampled_from(["pause", "resume", "add", "claim", "sweep"]), max_size=30))
+@example(steps=["pause", "claim", "resume", "claim"])
 def test_nothing_is_claimed_from_a_paused_queue(lines: Any, steps: list[str]) -> None:
     line: LiveQueue = lines()
     line.add()
@@ -155,6 +156,8 @@ def test_tokens_of_a_queue_only_ever_grow(lines: Any, steps: list[str]) -> None:
             if step == "release":
                 line.settle(job, Outcome.RELEASE)
 
+    assert line.count("claimed") >= 3
+
 
 @few
 @given(delays=st.lists(st.integers(1, 40), min_size=1, max_size=20))
@@ -191,6 +194,7 @@ def test_due_jobs_are_promoted_in_the_order_of_their_times(lines: Any, data: st.
 
 @few
 @given(limit=st.integers(0, 4), outcomes=st.lists(st.booleans(), max_size=8))
+@example(limit=2, outcomes=[True, False, True, False])
 def test_a_job_is_dead_exactly_when_its_failures_reach_the_limit(lines: Any, limit: int, outcomes: list[bool]) -> None:
     line: LiveQueue = lines()
     job_id = line.add()

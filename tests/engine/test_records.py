@@ -38,6 +38,7 @@ entries = st.one_of(
 )
 @example(fields={}, history=[b"\x91" * 100_000], score=None)
 @example(fields={"state": b"running", "token": b"1.w"}, history=[], score=b"inf")
+@example(fields={"created_at": b"1"}, history=[], score=None)
 def test_a_damaged_record_still_decodes(fields: dict[str, bytes], history: list[bytes], score: bytes | None) -> None:
     flat = [word for name, value in fields.items() for word in (name.encode(), value)]
 

@@ -64,7 +64,7 @@ def test_a_renewal_in_time_keeps_the_job_and_one_too_late_is_fenced(live_queue: 
         assert (renewed, settled) in (("ok", "completed"), ("ok", "fenced"), ("fenced", "fenced"))
         order = [name for _, name, _ in run.turns]
         if order.index("<lambda>") < order.index("renew") < order.index("sweep"):
-            assert settled == "completed" or sum(run.answers["sweeper"]) == 0
+            assert (renewed, settled, run.answers["sweeper"]) == ("ok", "completed", [0])
 
     Race(live_queue, lambda: live_queue.add(id=JOB), {"worker": worker, "sweeper": sweep(live_queue)}).check(judge)
 

@@ -114,12 +114,15 @@ def test_pause_and_a_worker_that_claims(live_queue: LiveQueue) -> None:
                 seen.append(await hands.settle(answer.claimed[0]))
         return seen
 
+    statuses_while_paused = set()
+
     def judge(run: Run) -> None:
         paused = False
         for _, name, answer in run.turns:
             if name == "exchange" and paused:
                 assert not answer.claimed
-                assert answer.status == "paused" or answer.settled
+                if not answer.settled:
+                    statuses_while_paused.add(answer.status)
             paused = {"pause": True, "resume": False}.get(name, paused)
 
     flows = {
@@ -127,6 +130,7 @@ def test_pause_and_a_worker_that_claims(live_queue: LiveQueue) -> None:
         "operator": acting(lambda: pause_queue(live_queue.name), lambda: resume_queue(live_queue.name)),
     }
     Race(live_queue, arrange, flows).check(judge)
+    assert statuses_while_paused == {"paused"}
 
 
 @pytest.mark.parametrize("outcome", list(Outcome))
@@ -190,6 +194,7 @@ def test_a_lowered_cap_and_two_workers(live_queue: LiveQueue) -> None:
                 running -= sum(state is not None for state in answer.states)
                 assert not answer.claimed or running + len(answer.claimed) <= cap
                 running += len(answer.claimed)
+        assert (running, cap) == (len(live_queue.snapshot().sets["running"]), 1)
 
     async def first(store: TurnStore) -> int:
         hands = FlowWorker(store)

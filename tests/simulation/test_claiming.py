@@ -39,14 +39,20 @@ SEEDS = [2, *(pytest.param(seed, marks=pytest.mark.soak) for seed in (4, 8, 13, 
 
 @pytest.mark.parametrize("case", CASES)
 def test_known_case(redis_url, case):
-    assert broken(measure(redis_url, CASES[case])) == {}
+    values = measure(redis_url, CASES[case])
+
+    assert "attempts of a job" in values, "too few jobs ran"
+    assert broken(values) == {}
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_drawn_scenario(redis_url, seed):
     scenario = draw_scenario(seed)
 
-    assert broken(measure(redis_url, scenario)) == {}, scenario
+    values = measure(redis_url, scenario)
+
+    assert values, scenario
+    assert broken(values) == {}, scenario
 
 
 def test_distance_does_not_lower_a_rate_without_a_burst(redis_url):

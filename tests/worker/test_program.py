@@ -53,6 +53,7 @@ def completed(client: Client, job_id: str) -> bytes | None:
 def test_a_started_worker_claims_and_leaves_in_order(client: Client, redis_url: str, queues: str) -> None:
     with Worker([double], redis_url=redis_url, queues=queues) as worker:
         assert worker.is_claiming
+        eventually_sync(lambda: {"worker", "renewal"} <= {thread.name for thread in threading.enumerate()})
         job_id = client.enqueue("double", 21).id
         assert eventually_sync(lambda: completed(client, job_id)) == b"42"
 

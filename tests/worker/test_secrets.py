@@ -33,7 +33,9 @@ async def test_a_secret_that_a_handler_writes_is_stored_nowhere(
         job = await ended(store, job_id)
     log = await store.run(get_job_log(job.queue, job_id))
 
-    assert [key for key, value in _stored(redis_url).items() if "canary" in value] == []
+    stored = _stored(redis_url)
+    assert any("[masked]" in value for value in stored.values())
+    assert [key for key, value in stored.items() if "canary" in value] == []
     assert "canary" not in capsys.readouterr().out
 
     assert (job.state, job.error and job.error.kind) == (JobState.DEAD, "PermissionError")

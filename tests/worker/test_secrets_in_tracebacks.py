@@ -63,6 +63,7 @@ def test_sentry_gets_no_password(url, tmp_path, processes):
     errors = [error for event in sentry_events(tmp_path) for error in event["exception"]["values"]]
     frames = [frame for error in errors for frame in error["stacktrace"]["frames"]]
     assert {"LookupError", "BadInput", "AuthenticationError"} <= {error["type"] for error in errors}
+    assert any(frame.get("vars") for frame in frames)
     assert [
         (frame["function"], name)
         for frame in frames

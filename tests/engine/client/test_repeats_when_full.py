@@ -235,7 +235,7 @@ def test_an_idempotency_key_outlives_its_job(line, client):
     run_and_remove(line)
 
     with Client(line.url) as other:
-        assert not any(ref.created for ref in other.enqueue_many(jobs))
+        assert [ref.created for ref in other.enqueue_many(jobs)] == [False] * 20
 
 
 def test_a_follow_up_that_is_forwarded_again_does_not_run_again(line):

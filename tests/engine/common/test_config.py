@@ -113,9 +113,10 @@ def test_an_invalid_redis_url_is_reported_without_its_password() -> None:
 
 
 def test_every_setting_says_what_it_is_for() -> None:
-    assert all(
-        known.help and known.env.startswith("LEASEFORGE_") for known in declared_settings(EngineSettings).values()
-    )
+    settings = declared_settings(EngineSettings)
+
+    assert "redis_url" in settings
+    assert all(known.help and known.env.startswith("LEASEFORGE_") for known in settings.values())
 
 
 @pytest.mark.parametrize("form", ["{}\r", " {} ", '"{}"', "'{}'\r", "\u201c{}\u201d", "\ufeff{}"])

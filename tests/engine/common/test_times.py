@@ -85,12 +85,16 @@ def test_a_formatted_duration_reads_back():
 def test_any_text_gives_a_value_or_bad_input():
     rng = random.Random(2)
     pieces = [*"019.,_-+:eTZhm \0\ud800\u0663\u00b2\u2013", "min", "CET", "9" * 30, "2030-01-31", "9999-12-31", "23:59"]
+    durations, times = [], []
     for _ in range(10_000):
         text = "".join(rng.choices(pieces, k=rng.randrange(7)))
         with suppress(BadInput):
-            assert 0 <= parse_duration(text) <= 1e12
+            durations.append(parse_duration(text))
         with suppress(BadInput):
-            assert parse_local_time(text, rng.choice([BERLIN, UTC, None])).tzinfo is UTC
+            times.append(parse_local_time(text, rng.choice([BERLIN, UTC, None])))
+
+    assert 0 <= min(durations) < max(durations) <= 1e12
+    assert {each.tzinfo for each in times} == {UTC}
 
 
 @pytest.mark.parametrize(

@@ -84,6 +84,7 @@ def test_an_event_name_is_its_constant_in_lower_case() -> None:
 def test_every_event_is_written_somewhere() -> None:
     words = {word for source in SOURCES.values() for word in re.findall(r"\b[A-Z][A-Z_]+\b", source)}
 
+    assert EVENTS
     assert set(EVENTS) - words == set()
 
 

@@ -175,6 +175,7 @@ def test_error_leads_to_its_attempt_its_enqueue_call_and_the_request(run, sdk, s
     result = run(sdk, setup)
     spans = {span["span_id"]: span for span in result.spans}
 
+    assert sorted(event["transaction"] for event in result.events) == DEAD
     for event in result.events:
         if event["transaction"] != "bad_payload":
             attempt = spans[event["contexts"]["trace"]["span_id"]]

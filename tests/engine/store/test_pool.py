@@ -46,7 +46,8 @@ async def test_cancelled_callers_leave_no_answer_behind_for_others(live_queue: L
         for task in chance.sample(tasks, 25):
             await asyncio.sleep(0)
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        ends = await asyncio.gather(*tasks, return_exceptions=True)
+        assert [end for end in ends if isinstance(end, Exception)] == []
 
     await asyncio.gather(*(look_up(number) for number in range(50)))
     assert wrong == []

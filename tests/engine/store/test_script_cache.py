@@ -44,7 +44,7 @@ async def test_a_pipeline_of_an_unknown_script_stays_a_pipeline(door: AnyStore, 
     live_queue.raw.script_flush()
     live_queue.raw.config_resetstat()
 
-    assert all(await door.run_many(look_ups))
+    assert [bool(job) for job in await door.run_many(look_ups)] == [True] * 100
     assert live_queue.raw.info("stats")["total_reads_processed"] < len(look_ups) / 2
 
 

@@ -8,6 +8,7 @@ from tests.support.raw_client import raw_client
 
 pytestmark = pytest.mark.one_server
 
+DEFERRED = "\ndeferred = function()\n"
 SPARE = "local " + ", ".join(f"spare_{number}" for number in range(21)) + "\n"
 ADVICE = (
     "{name} has 180 or more local names at a time, and Lua allows 200. Move a helper into the only function that calls"
@@ -17,10 +18,11 @@ ADVICE = (
 
 
 def test_every_script_has_room_for_more_locals(redis_url):
+    assert any(DEFERRED in SCRIPTS.load(name).text for name in SCRIPTS.names())
     with raw_client(redis_url) as client:
         for name in SCRIPTS.names():
             first_line, code = SCRIPTS.load(name).text.split("\n", 1)
-            code = code.replace("\ndeferred = function()\n", f"\ndeferred = function()\n{SPARE}")
+            code = code.replace(DEFERRED, DEFERRED + SPARE)
             try:
                 client.script_load(f"{first_line}\n{SPARE}{code}")
             except ResponseError as error:

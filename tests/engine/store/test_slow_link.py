@@ -238,11 +238,14 @@ async def test_a_smaller_call_does_not_send_its_script(kind, live_queue, proxy, 
 
 
 @pytest.mark.parametrize("classes", [connections.BLOCKING, connections.ASYNCIO], ids=["blocking", "asyncio"])
-@pytest.mark.parametrize("url", ["redis://127.0.0.1:1", "sentinel://127.0.0.1:1/jobs"])
-def test_connections_send_keepalives(classes, url):
+@pytest.mark.parametrize(("url", "count"), [("redis://127.0.0.1:1", 1), ("sentinel://127.0.0.1:1/jobs", 2)])
+def test_connections_send_keepalives(classes, url, count):
     client = connections.open_client(classes, parse_redis_url(url), timeout_s=1, connections=1)
 
-    for part in connections.with_sentinels(client):
+    parts = connections.with_sentinels(client)
+
+    assert len(parts) == count
+    for part in parts:
         connection = part.connection_pool.make_connection()
         assert connection.socket_keepalive
         assert connection.socket_keepalive_options[socket.TCP_KEEPINTVL] == 5

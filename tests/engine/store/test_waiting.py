@@ -51,7 +51,8 @@ async def test_one_token_wakes_one_of_many(live_queue: LiveQueue) -> None:
     done, idle = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
     assert [task.result() for task in done] == [live_queue.name]
     live_queue.exchange(0)  # the woken one has no room and passes the token on
-    await asyncio.wait(idle, return_when=asyncio.FIRST_COMPLETED)
+    done, _ = await asyncio.wait(idle, return_when=asyncio.FIRST_COMPLETED)
+    assert [task.result() for task in done] == [live_queue.name]
     for task in idle:
         task.cancel()
     await asyncio.gather(*waiting, return_exceptions=True)

@@ -307,7 +307,11 @@ def test_each_job_of_map_gets_the_result_of_its_own_child(later, expected):
 
     outcome = run(body, steps={"pay": [pay(10), pay(20), pay(11), pay(30)]})
 
-    assert outcome.result == expected or (outcome.reason == "bad_step" and expected in outcome.error.message)
+    if isinstance(expected, list):
+        assert outcome.result == expected
+    else:
+        assert outcome.reason == "bad_step"
+        assert expected in outcome.error.message
 
 
 def test_step_that_a_deploy_turns_into_a_child_does_not_run_again():

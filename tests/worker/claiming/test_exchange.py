@@ -110,9 +110,10 @@ async def make_harness() -> AsyncIterator[Callable[..., ClaimHarness]]:
     yield make
     for task in tasks:
         task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
+    ends = await asyncio.gather(*tasks, return_exceptions=True)
     for one in harnesses:
         one.slots.close()
+    assert [end for end in ends if isinstance(end, Exception)] == []
 
 
 async def test_a_new_queue_is_claimed_from_at_once_for_the_free_slots(
@@ -311,10 +312,12 @@ async def test_the_worker_is_degraded_while_nothing_is_answered_and_pauses_betwe
     make_harness: Callable[..., ClaimHarness], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pauses: list[float] = []
+    degraded: list[bool] = []
     real_sleep = asyncio.sleep
 
     async def sleep(seconds: float) -> None:
         pauses.append(seconds)
+        degraded.append(harness.monitor.redis_status.degraded)
         await real_sleep(0)
 
     harness = make_harness(*[StoreUnavailable("away")] * 8, exchanged(), running=False)
@@ -322,12 +325,11 @@ async def test_the_worker_is_degraded_while_nothing_is_answered_and_pauses_betwe
     task = asyncio.create_task(harness.loop.run())
     while harness.store.answers:
         await real_sleep(0)
-        if harness.slots.reserved and len(pauses) > 3:
-            assert harness.monitor.redis_status.degraded
     monkeypatch.undo()
     await eventually(lambda: not harness.monitor.redis_status.degraded)
     task.cancel()
 
+    assert degraded == [True] * 8
     assert len(pauses) == 8
     assert 0.02 < pauses[0] < pauses[-1] <= loop_module.LONGEST_PAUSE_S
     assert harness.slots.reserved == 0

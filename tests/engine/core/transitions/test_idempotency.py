@@ -166,4 +166,5 @@ def test_a_key_lasts_a_day(live_queue: LiveQueue) -> None:
 def test_the_key_itself_is_not_stored_in_clear(live_queue: LiveQueue) -> None:
     live_queue.run(enqueue_job(new_job(**FIELDS)))
 
+    assert len(live_queue.raw.keys("lf:{line}:idem:*")) == 1
     assert not any(b"order-7" in key for key in live_queue.raw.keys("*"))

@@ -295,6 +295,7 @@ def test_a_new_failure_counts_although_a_step_has_reset_the_earlier_ones(live_qu
 def test_an_ended_operation_leaves_no_keys_in_the_queue(live_queue: LiveQueue, runner: Runner) -> None:
     bring(live_queue, JobState.DEAD, 3)
     work = runner.do("retry", queue=live_queue.name)
+    assert live_queue.raw.keys("lf:{line}:bulk*")
 
     live_queue.run(drop_progress(work))
 

@@ -117,6 +117,7 @@ async def test_search_finds_ended_jobs_newest_first_page_by_page(
     assert {job.id for job in found} == set(ended)
     assert len(found) == len(ended)
     created = [job.created_at for job in found if job.created_at]
+    assert len(created) == len(ended)
     assert created == sorted(created, reverse=True)
 
 

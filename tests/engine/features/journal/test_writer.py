@@ -57,7 +57,7 @@ async def writing(store: Store, dsn: str) -> AsyncIterator[JournalProgress]:
 async def is_copied(store: Store) -> bool:
     """Returns whether Postgres has all changes."""
     state = await store.run(journal_state())
-    return all(queue.is_on and queue.last and queue.has_copied(queue.last) for queue in state.queues)
+    return {bool(queue.is_on and queue.last and queue.has_copied(queue.last)) for queue in state.queues} == {True}
 
 
 async def test_a_queue_that_never_had_a_job_does_not_stop_the_others(

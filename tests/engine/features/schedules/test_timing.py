@@ -89,18 +89,18 @@ def test_no_cron_line_raises_anything_but_bad_input() -> None:
     def field() -> str:
         return draw.choice(values) + "".join(draw.choice(signs) + draw.choice(values) for _ in range(draw.randrange(3)))
 
-    accepted = 0
+    accepted = []
     for _ in range(5000):
         fields = ["*"] * 5
         for position in draw.sample(range(5), draw.randint(1, 2)):
             fields[position] = field()
         with suppress(BadInput):
-            when = Schedule(" ".join(fields))
-            assert when.description
-            assert when.next_runs(2)
-            assert Schedule(when.cron) == when
-            accepted += 1
-    assert accepted > 300
+            accepted.append(Schedule(" ".join(fields)))
+    assert len(accepted) > 300
+    for when in accepted:
+        assert when.description
+        assert when.next_runs(2)
+        assert Schedule(when.cron) == when
 
 
 def test_jitter_depends_on_the_name_and_keeps_intervals_even() -> None:

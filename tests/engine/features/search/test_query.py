@@ -56,10 +56,14 @@ def test_any_text_is_read_or_refused_as_bad_input() -> None:
     rng = random.Random(1)
     pieces = [*" \n\"'\\:-+aA1<.\0\ud800\u0308\u2013\u201c\u201d\ufeff", " OR ", "2h", "..", "9999-12-31"]
     pieces += ["created:", "priority:", "id:", "State:", "tag:", "error:"]
+    queries = []
     for _ in range(10_000):
         with suppress(BadInput):
-            query = parse_query("".join(rng.choices(pieces, k=rng.randrange(8))))
-            assert parse_query(str(query)) == parse_stored_query(str(query)) == query
+            queries.append(parse_query("".join(rng.choices(pieces, k=rng.randrange(8)))))
+
+    assert len(queries) > 1000
+    for query in queries:
+        assert parse_query(str(query)) == parse_stored_query(str(query)) == query
 
 
 @pytest.mark.parametrize(

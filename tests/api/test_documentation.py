@@ -31,6 +31,7 @@ def test_every_route_is_listed_with_its_permission() -> None:
 
 
 def test_every_kind_of_problem_is_listed_with_its_status() -> None:
+    assert errors._KINDS
     for kind in errors._KINDS.values():
         [row] = [line for line in DOCUMENT.splitlines() if line.startswith(f"| {kind.status} |")]
         assert f"`{kind.slug}`" in row

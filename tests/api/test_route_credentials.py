@@ -39,6 +39,17 @@ def signed(epoch: int, *, typ: str = TOKEN_TYPE, **changed: Any) -> str:
     return jwt.encode(claims | changed, jwt.Key.from_secret(KEY), headers={"kid": key_id(KEY), "typ": typ})
 
 
+CLOSED_TO_THE_TOKEN = {
+    "DELETE /api/sessions/{session_id}",
+    "DELETE /api/tokens/{token_id}",
+    "GET /api/sessions",
+    "GET /api/tokens",
+    "POST /api/auth/password",
+    "POST /api/auth/refresh",
+    "POST /api/sessions/end-all",
+}
+"""Any login may use these routes. An API token may not, or needs a permission for tokens."""
+
 FORGED: dict[str, Callable[[int], str]] = {
     "expired": lambda epoch: signed(epoch, exp=int(time.time()) - 60),
     "wrong audience": lambda epoch: signed(epoch, aud="another-api"),
@@ -109,6 +120,8 @@ async def test_an_api_token_opens_what_its_permissions_say_and_no_more(
     wanted = route.opt.get("permission", ())
     if wanted:
         assert (answer.status_code != 403) is (Permission.JOBS_READ_OWN in wanted)
+    else:
+        assert (answer.status_code == 403) is (str(route) in CLOSED_TO_THE_TOKEN), answer.text
 
 
 async def test_an_encoded_slash_is_part_of_a_name(client: Client, admin: dict[str, str]) -> None:

@@ -283,7 +283,9 @@ async def test_methods_a_path_does_not_have_are_refused_with_the_list_of_those_i
 ) -> None:
     allowed = set((await client.request("OPTIONS", route.path)).headers["allow"].split(", "))
 
-    for method in {"GET", "POST", "PUT", "PATCH", "DELETE"} - allowed:
+    refused = {"GET", "POST", "PUT", "PATCH", "DELETE"} - allowed
+    assert refused
+    for method in refused:
         answer = await client.request(method, route.path, headers=admin | {"X-HTTP-Method-Override": "GET"})
         assert answer.status_code == 405
         assert set(answer.headers["allow"].split(", ")) == allowed

@@ -32,6 +32,7 @@ def test_help_lists_every_command_without_importing_any(capsys: pytest.CaptureFi
 
     assert ended.value.code == ExitCode.OK
     listed = capsys.readouterr().out
+    assert "worker" in COMMANDS
     assert all(f"\n  {name} " in listed for name in COMMANDS)
 
 

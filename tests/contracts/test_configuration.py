@@ -144,6 +144,7 @@ def test_settings_of_taskforge_and_forgequeue_map_to_settings_that_exist() -> No
     text = (DOCUMENT.parent / "taskforge-forgequeue.md").read_text(encoding="utf-8")
     mapped = set(re.findall(r"LEASEFORGE_\w+", text.split("## TaskForge")[1]))
 
+    assert mapped
     assert mapped <= set(declarations())
     for name in ("PORT_PRODUCER", "PORT_WORKER", "WORKER_COUNT", "TASK_VISIBILITY_TIMEOUT", "TASK_RETRY_BASE_DELAY"):
         assert f"`{name}`" in text

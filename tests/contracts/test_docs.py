@@ -147,6 +147,7 @@ MISTAKES: list[tuple[Check, str]] = [
 def test_no_page_has(check: Check) -> None:
     mistakes = [f"{page.relative_to(ROOT)}: {mistake}" for page in PAGES for mistake in check(page)]
 
+    assert ROOT / "docs/README.md" in PAGES
     assert not mistakes, "\n".join(mistakes)
 
 
@@ -182,4 +183,5 @@ def test_the_index_links_every_guide_and_every_page_on_operations() -> None:
     docs = ROOT / "docs"
     pages = [path.relative_to(docs) for path in PAGES if path.parent in (docs / "guides", docs / "operations")]
 
+    assert {page.parent.name for page in pages} == {"guides", "operations"}
     assert [page for page in pages if f"]({page})" not in read("docs/README.md")] == []

@@ -48,6 +48,8 @@ def test_no_test_file_needs_more_than_the_test_lock_to_be_collected():
         and modules.intersection(re.findall(r"^(?:import|from) (\w+)", file.read_text("utf-8"), re.MULTILINE))
     ]
 
+    assert modules
+    assert ROOT / "tests/conftest.py" in files
     assert needing_more == [], "import the package inside the test, or add it to the group `test`"
 
 

@@ -176,13 +176,13 @@ def test_only_change_state_and_the_batched_transitions_write_the_state_of_a_job(
 
 
 def test_a_composed_script_declares_every_key_of_its_parts(subtests: pytest.Subtests) -> None:
-    for library, name in ALL_SCRIPTS:
-        with subtests.test(name):
-            declared = header(library, name)
+    uses = [(library, name, part) for library, name in ALL_SCRIPTS for part in header(library, name).uses]
+    composed = [(library, name, part) for library, name, part in uses if not _is_part(part)]
 
-            for part in declared.uses:
-                if not _is_part(part):
-                    assert set(header(library, part).keys) <= set(declared.keys)
+    assert composed
+    for library, name, part in composed:
+        with subtests.test(f"{name} uses {part}"):
+            assert set(header(library, part).keys) <= set(header(library, name).keys)
 
 
 def test_a_script_ends_with_the_flushes_of_the_functions_it_reaches_in_their_order(tmp_path: Path) -> None:
@@ -200,6 +200,7 @@ def test_every_flush_follows_functions_that_exist() -> None:
     sources = [SCRIPTS.source(part) for part in SCRIPTS.parts()]
     flushes = [flush for source in sources for flush in parse_header(source).flushes]
 
+    assert flushes
     assert len({flush.order for flush in flushes}) == "".join(sources).count("\n-- flush ")
     assert {name for flush in flushes for name in flush.collectors} <= functions("".join(sources)).keys()
 

@@ -47,6 +47,7 @@ def texts() -> dict[str, str]:
 def test_no_install_hint_uses_the_bare_package_name() -> None:
     by_name = {path: found[0] for path, text in texts().items() if (found := BY_NAME.search(text))}
 
+    assert "README.md" in texts()
     assert by_name == {}
 
 
@@ -58,8 +59,10 @@ def test_documents_install_only_extras_that_exist() -> None:
 
 
 def test_wheels_and_images_have_the_version_of_the_project() -> None:
-    outdated = [path for path, text in texts().items() if set(VERSION.findall(text)) - {PROJECT["version"]}]
+    found = [(path, version) for path, text in texts().items() for version in VERSION.findall(text)]
+    outdated = [path for path, version in found if version != PROJECT["version"]]
 
+    assert found
     assert outdated == []
 
 

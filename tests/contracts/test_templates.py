@@ -36,17 +36,20 @@ def test_nothing_comes_from_another_host() -> None:
 
 
 def test_every_icon_button_says_what_it_does() -> None:
-    for name in NAMES:
-        for button in re.findall(
-            r"<(?:button|a)\b[^>]*>\s*\{\{ (?:ui\.)?icon\([^)]*\) \}\}\s*</(?:button|a)>", read(name)
-        ):
-            assert "aria-label=" in button, f"{name}: {button}"
+    pattern = r"<(?:button|a)\b[^>]*>\s*\{\{ (?:ui\.)?icon\([^)]*\) \}\}\s*</(?:button|a)>"
+    buttons = [(name, button) for name in NAMES for button in re.findall(pattern, read(name))]
+
+    assert buttons
+    for name, button in buttons:
+        assert "aria-label=" in button, f"{name}: {button}"
 
 
 def test_tables_have_headers_with_a_scope() -> None:
-    for name in NAMES:
-        for header in re.findall(r"<th\b[^>]*>", read(name)):
-            assert "scope=" in header, f"{name}: {header}"
+    headers = [(name, header) for name in NAMES for header in re.findall(r"<th\b[^>]*>", read(name))]
+
+    assert headers
+    for name, header in headers:
+        assert "scope=" in header, f"{name}: {header}"
 
 
 def test_partials_extend_nothing_and_pages_extend_a_frame() -> None:
@@ -72,11 +75,15 @@ def test_every_template_is_used() -> None:
 def test_every_icon_that_is_used_exists() -> None:
     drawn = set(re.findall(r'<symbol id="([a-z]+)"', (STATIC / "icons.svg").read_text(encoding="utf-8")))
     used = {icon for name in NAMES for icon in re.findall(r'(?:icon\("|#i-)([a-z]+)', read(name))}
+    assert used
     assert used <= drawn
 
 
 def test_scripts_write_no_markup_and_keep_nothing_in_the_browser() -> None:
-    for path in STATIC.glob("*.js"):
+    scripts = list(STATIC.glob("*.js"))
+
+    assert STATIC / "app.js" in scripts
+    for path in scripts:
         text = path.read_text(encoding="utf-8")
         for word in ("innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "localStorage"):
             assert word not in text, f"{path.name} uses {word}"

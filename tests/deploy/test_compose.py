@@ -301,6 +301,7 @@ def make_secrets(folder: Path) -> str:
 def test_every_secret_is_made(composition: dict[str, Any], secrets: Path) -> None:
     wanted = {Path(secret["file"]).name for secret in composition["secrets"].values()}
 
+    assert wanted
     assert wanted <= {file.name for file in secrets.iterdir()}
     for name in ("auth_secret", "admin_password", "metrics_token", "grafana_password"):
         assert re.fullmatch(r"[A-Za-z0-9]{43}", (secrets / name).read_text())
@@ -398,7 +399,7 @@ def test_single_sign_on_and_its_provider_agree(composition: dict[str, Any], secr
     groups = {server["environment"][f"LEASEFORGE_OIDC_{role}_GROUPS"] for role in ("ADMIN", "OPERATOR")}
     assert {group["name"] for group in realm["groups"]} == groups
     password = (secrets / "sso_password").read_text()
-    assert all(user["credentials"][0]["value"] == password for user in realm["users"])
+    assert {user["credentials"][0]["value"] for user in realm["users"]} == {password}
 
 
 def test_prometheus_finds_every_container_under_the_names_rules_and_dashboard_know(

@@ -99,4 +99,5 @@ def test_the_queries_use_documented_metrics() -> None:
     page = (ROOT / "docs" / "reference/metrics.md").read_text("utf-8")
     names = {name for each in TRIGGERS.values() for name in re.findall(r"leaseforge_\w+", each["metadata"]["query"])}
 
+    assert names
     assert {name for name in names if f"| `{name}` |" not in page} == set()

@@ -163,6 +163,7 @@ async def test_a_person_logs_in_and_everything_on_the_page_is_where_it_says(site
     static = {link for link in links if "/static/" in link}
     pages = {link for link in re.findall(r'<a [^>]*href="([^"#]*)"', page.text) if link.startswith("/")}
     assert static
+    assert pages
     for link in static | pages:
         assert (await site.browser.get(link)).status_code == 200, link
 

@@ -98,7 +98,9 @@ def test_late_write_of_the_guarantees_is_refused():
 
 
 def test_schedule_rules():
-    run_python("reference/schedules.md")
+    page = run_python("reference/schedules.md")
+
+    assert [str(run.time()) for run in (page["spring"], *page["autumn"])] == ["03:00:00", "02:30:00", "02:30:00"]
 
 
 @pytest.mark.parametrize(
@@ -124,3 +126,4 @@ def test_expiry_of_the_client_rules(client):
     exec(sources("reference/client.md", "python")[0], page)
 
     page["client"].close()
+    assert (page["job"].expires_at - page["job"].created_at).total_seconds() == 360

@@ -121,6 +121,7 @@ def test_the_api_answers_as_the_release_did(upgraded):
         for difference in differences(old, upgraded.responses[path], upgraded.shift, path)
     ]
 
+    assert upgraded.facts["responses"]
     assert not found, "\n".join(found)
 
 
@@ -149,7 +150,8 @@ def test_passwords_sessions_and_tokens_still_work(upgraded):
 
 def test_limited_and_ended_accounts_get_no_further(upgraded):
     if "limited_token" not in upgraded.facts:
-        assert all("queues" not in user and not user["ends_at"] for user in upgraded.responses["/api/users"]["items"])
+        users = upgraded.responses["/api/users"]["items"]
+        assert {("queues" in user, user["ends_at"]) for user in users} == {(False, None)}
         return
     with upgraded.server.client() as http:
         for caller in (upgraded.server.login("mia"), {"Authorization": f"Bearer {upgraded.facts['limited_token']}"}):
@@ -163,7 +165,9 @@ def test_limited_and_ended_accounts_get_no_further(upgraded):
 
 def test_token_with_a_role_and_permissions_keeps_both(upgraded):
     if "mixed_token" not in upgraded.facts:
-        assert "both" not in [token["name"] for token in upgraded.responses["/api/tokens?user=*"]["items"]]
+        names = [token["name"] for token in upgraded.responses["/api/tokens?user=*"]["items"]]
+        assert names
+        assert "both" not in names
         return
     with upgraded.server.client({"Authorization": f"Bearer {upgraded.facts['mixed_token']}"}) as http:
         answers = [http.get("/api/workers"), http.post("/api/queues/billing/resume"), http.get("/api/users")]
@@ -190,6 +194,7 @@ def test_the_audit_trail_verifies(upgraded):
 
 def test_a_repeated_request_returns_the_first_job(upgraded):
     admin = upgraded.server.login()
+    assert upgraded.facts["requests"]
     for request in upgraded.facts["requests"]:
         headers = admin | {"Idempotency-Key": request["key"]}
         if "backoff" in request["body"]:

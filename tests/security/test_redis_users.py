@@ -267,6 +267,7 @@ def test_each_user_may_run_every_command_that_its_scripts_name(urls: Mapping[str
         named = {word for text in texts for word in re.findall(r"'([A-Z]+)'", text)} & known
         granted = {rule[1:].upper() for rule in user_rules()[user].split() if rule.startswith("+")}
 
+        assert "HSET" in named
         assert named - granted == set()
 
 

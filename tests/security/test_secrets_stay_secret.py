@@ -53,6 +53,7 @@ def test_no_secret_comes_out_of_logs_metrics_trail_errors_or_process_lists(
     worker.end()
     seen |= {"the server's log": server.process.output(), "the worker's log": worker.output()}
 
+    assert [place for place, text in seen.items() if not text] == []
     for place, text in seen.items():
         for name, secret in secrets.items():
             assert secret not in text, f"{name} is in {place}"

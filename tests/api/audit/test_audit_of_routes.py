@@ -8,7 +8,7 @@ from httpx import Response
 
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
-from leaseforge_auth.access.route_access import AUDIT, PUBLIC
+from leaseforge_auth.access.route_access import ANY_IDENTITY, AUDIT, PUBLIC
 from leaseforge_auth.accounts.store import Account, change_account
 from leaseforge_auth.audit.entries import Entry, Result, Step, decode
 from leaseforge_auth.audit.store import read_entries_after
@@ -75,12 +75,14 @@ async def test_an_administrators_action_is_a_pair_of_entries(
     assert outcome.result is result_of(route, answer)
 
 
-@pytest.mark.parametrize("route", CLOSED, ids=str)
+@pytest.mark.parametrize("route", [route for route in CLOSED if not route.opt.get(ANY_IDENTITY)], ids=str)
 @pytest.mark.slow
 async def test_a_forbidden_action_is_a_pair_of_entries_too(
     route: Route, client: Client, store: Store, sessions: Sessions, bearer: Bearer
 ) -> None:
-    for role in (role for role in Role if not route.is_open_to(role)):
+    forbidden = [role for role in Role if not route.is_open_to(role)]
+    assert forbidden
+    for role in forbidden:
         before = len(await entries(store))
         headers = await credential(route, role, sessions, store, bearer)
 

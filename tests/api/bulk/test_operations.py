@@ -276,7 +276,7 @@ async def test_a_single_action_shows_only_what_its_caller_may_read(
     job = answer.json()
     assert (job["id"], job["status"]) in {(job_id, "ready"), (job_id, "pending")}
     assert (job["type"] == "echo", "history" in job, "payload" in job) == (shows_type, shows_history, False)
-    assert shows_type or "no such address" not in answer.text
+    assert ("no such address" in answer.text) is shows_history
 
 
 async def test_the_response_has_the_query(client: Client, store: Store, operator: dict[str, str]) -> None:

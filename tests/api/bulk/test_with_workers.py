@@ -81,7 +81,8 @@ def test_jobs_that_went_on_are_changed(site, subtests, action):
     for kind in KINDS:
         with subtests.test(kind):
             job = site.client.job(jobs[kind])
-            assert (job.due_at == LATER or job.priority == 7) == (kind != "debounced")
+            changes = {"reschedule": job.due_at == LATER, "reprioritise": job.priority == 7}
+            assert [name for name, is_made in changes.items() if is_made] == ([] if kind == "debounced" else [action])
     site.finish()
     assert Counter(site.names("ends")) == Counter([*KINDS, "quick", "slow"])
 

@@ -135,6 +135,7 @@ async def test_every_reference_leads_somewhere(document: dict[str, Any]) -> None
             return own.union(*(references(inner) for inner in value.values()))
         return set().union(*(references(inner) for inner in value)) if isinstance(value, list) else set()
 
+    assert references(document)
     assert references(document) <= known
 
 
@@ -170,7 +171,7 @@ async def test_the_page_about_the_api_is_for_those_who_are_logged_in(client: Cli
     for headers in ({}, admin):
         for path in ("/console/api", "/console/api/openapi.json"):
             answer = await client.get(path, headers=headers, follow_redirects=False)
-            assert answer.status_code == 302 or answer.status_code == 303
+            assert answer.status_code == 303
             assert "/console/login" in answer.headers["location"]
 
 

@@ -1,12 +1,11 @@
 """Reading JSON strictly: whatever comes in, the answer is a value or a list of problems."""
 
-import contextlib
 import json
 from typing import Any
 
 import msgspec
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from leaseforge.model.errors import BadInput
@@ -52,16 +51,28 @@ def test_almost_right_jobs_whole_or_torn_are_read_or_refused(asked: dict[str, An
     read_or_refuse(body[:cut], model)
 
 
-@given(ALMOST_JOBS)
 @pytest.mark.slow
-def test_parsed_input_becomes_a_job_or_is_refused_too(asked: dict[str, Any]) -> None:
-    request = read_or_refuse(json.dumps(asked).encode(), JobRequest)
-    if request is None:
-        return
+def test_parsed_input_becomes_a_job_or_is_refused_too() -> None:
+    outcomes = set()
 
-    with contextlib.suppress(BadInput):
-        job = job_from(request, created_by="ada")
-        assert job.payload == json.dumps(asked.get("payload", {})).encode()
+    @given(st.fixed_dictionaries({"type": st.just("echo")}, optional={"payload": VALUES}), ALMOST_JOBS)
+    @example({"type": "echo"}, {"queue": "no spaces"})
+    def check(valid: dict[str, Any], changes: dict[str, Any]) -> None:
+        for asked in (valid, *(valid | {name: value} for name, value in changes.items()), changes):
+            request = read_or_refuse(json.dumps(asked).encode(), JobRequest)
+            if request is None:
+                continue
+            try:
+                job = job_from(request, created_by="ada")
+            except BadInput:
+                outcomes.add("refused")
+            else:
+                assert job.payload == json.dumps(asked.get("payload", {})).encode()
+                outcomes.add("job")
+
+    check()
+
+    assert outcomes == {"job", "refused"}
 
 
 @pytest.mark.slow

@@ -1,6 +1,7 @@
 """API tokens over HTTP: shown once, never worth more than their account, gone when they are revoked."""
 
 import asyncio
+import hashlib
 from datetime import datetime
 from typing import Any
 
@@ -42,6 +43,7 @@ async def test_only_the_digest_of_a_token_is_stored(
     made = await make(client, bearer(Role.OPERATOR), role="viewer")
     secret = made["token"].split("_", 2)[2].encode()
 
+    assert hashlib.sha256(secret).hexdigest().encode() in redis_client.hvals(keys.api_token(made["id"]))
     for key in redis_client.scan_iter("*"):
         assert secret not in (redis_client.dump(key) or b"")
 

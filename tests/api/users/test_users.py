@@ -177,6 +177,7 @@ async def test_changing_a_password_is_not_a_login(
 
     assert answer.status_code == 200
     assert redis_client.hget(keys.account("ada"), "last_login_at") == b"1"
+    assert lines
     assert log_events.LOGIN_SUCCEEDED not in [line["event"] for line in lines]
 
 

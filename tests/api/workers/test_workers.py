@@ -47,8 +47,7 @@ async def test_a_worker_nobody_knows_is_not_found(
     for method, path in (("GET", ""), ("POST", "/quiet"), ("POST", "/resume"), ("POST", "/stop")):
         answer = await client.request(method, f"/api/workers/{worker_id}{path}", headers=admin)
 
-        # A path that `..` leads elsewhere has other methods.
-        assert answer.status_code in (404, 405) or (worker_id in ("..", "%2e%2e") and method == "GET")
+        assert answer.status_code == 404, (method, path)
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,7 @@ def test_permissions_are_listed_alphabetically_and_spelled_resource_action() -> 
 def test_a_viewer_only_reads_and_sees_no_payloads() -> None:
     allowed = permissions_of([Role.VIEWER])
 
+    assert Permission.JOBS_READ in allowed
     assert all(permission.endswith(":read") for permission in allowed)
     assert Permission.PAYLOADS_READ not in allowed
 

@@ -170,7 +170,9 @@ async def test_the_oldest_entries_go_and_leave_an_anchor(store: Store) -> None:
     assert result.is_intact
     assert result.checked <= 100 + 200
     assert result.head.sequence == 801
-    assert not [row for row in (await found(store, limit=500)).rows if entry_of(row).id == lost]
+    kept = [entry_of(row).id for row in (await found(store, limit=500)).rows]
+    assert kept
+    assert lost not in kept
 
 
 async def _written(store: Store) -> Head:

@@ -79,6 +79,7 @@ def test_addresses_are_those_the_parts_listen_on() -> None:
         "worker": WorkerSettings.__dataclass_fields__["metrics_address"],
     }
 
+    assert ADDRESSES.keys() == defaults.keys()
     for part, (variable, default) in ADDRESSES.items():
         assert defaults[part].metadata["setting"].env == variable
         assert defaults[part].default == host_and_port(default) == probe_address(part, {})

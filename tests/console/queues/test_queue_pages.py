@@ -164,6 +164,7 @@ async def test_query_of_a_slice_finds_exactly_its_jobs(store: Store) -> None:
     groups = {"Type": views.type_slices(await store.run(get_queue("mail")), {"type0": 3, "type1": 2}), **groups}
 
     assert list(groups) == ["Type", "Customer", "Tag", "Created by", "Priority"]
+    assert all(groups.values())
     for part in (part for group in groups.values() for part in group):
         assert (await store.run(count_jobs(parse_query(part.query)))).total == part.share.count, part.query
 

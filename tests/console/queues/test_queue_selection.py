@@ -107,4 +107,4 @@ async def test_a_reason_is_never_cut(operator, store, length, status):
 
     assert answer.status_code == status
     assert await pauses(store) == ({"mail": ("é" * 500, None)} if length == 500 else {})
-    assert length == 500 or "500 characters at most" in words(answer.text)
+    assert ("500 characters at most" in words(answer.text)) is (length > 500)

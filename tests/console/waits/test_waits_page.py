@@ -164,7 +164,8 @@ async def test_a_job_that_has_gone_on_to_another_wait_stays(operator, queue, ver
 
     await operator.post(f"/console/waits/{verb}", wait=[*selection([chosen]), *selection([moved_on], 7), "x"])
 
-    assert steps_of(queue, chosen)["wait"].is_skipped or queue.job(chosen).state is JobState.CANCELLED
+    assert steps_of(queue, chosen)["wait"].is_skipped is (verb == "skip")
+    assert (queue.job(chosen).state is JobState.CANCELLED) is (verb == "cancel")
     assert (queue.job(moved_on).waits_for, steps_of(queue, moved_on)["wait"].state) == ("signal", StepState.WAITING)
 
 

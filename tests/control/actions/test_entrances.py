@@ -175,7 +175,9 @@ def test_the_table_has_every_entrance_and_every_rule():
 
 
 def test_every_audited_route_has_a_phrase_with_both_forms_of_its_verb():
-    for name in {route.opt[AUDIT] for route in ROUTES if AUDIT in route.opt}:
+    names = {route.opt[AUDIT] for route in ROUTES if AUDIT in route.opt}
+    assert "job.retry" in names
+    for name in names:
         assert re.match(r"\w+/\w+ ", catalog.PHRASES[name]), name
 
 

@@ -180,6 +180,7 @@ async def test_no_route_shows_content_of_a_parent_or_child_in_another_queue(
         children.settle(children.claim_one(), Outcome.COMPLETE, result=content(child_queue))
         children.run(forward_follow_ups(child_queue))
     routes = [route for route in READS if "{job_id}" in route.template]
+    assert routes
     names = [{"job_id": job_id, "number": number} for job_id in (parent.id, child_id) for number in "12"]
     paths = {address(route, each) for route in routes for each in names}
     paths |= {f"/console/jobs/{parent.id}/result?step={number}" for number in "12"}
@@ -214,6 +215,7 @@ async def test_a_producer_learns_nothing_about_a_job_by_signalling_it(queues, ro
 
 async def test_a_dialog_for_another_queue_says_why_it_does_not_open(root, subjects, store, subtests):
     queues = {"job_id": "completed", "queue": "ready", "schedule": "ready", "operation_id": "ready", "incident_id": "a"}
+    assert {route.template for route in DIALOGS} > set(DIALOGS_FOR_ANY_QUEUE)
     for route in DIALOGS:
         with subtests.test(str(route)):
             path = address(route, subjects[1])
@@ -240,6 +242,7 @@ async def test_pages_offer_only_links_and_forms_that_the_user_may_use(root, redi
     preferences = {f"/console/{name}" for name in ("logout", "theme", "keys", "time-zone")}
     # These forms ask for a queue, or cover only the user's queues.
     any_queue = {f"/console/{name}" for name in ("jobs/new", "new-schedule", "schedule-preview", "operations")}
+    assert "/console/logout" in offered
     assert offered - own_account - preferences <= any_queue
 
 

@@ -165,7 +165,9 @@ async def test_operator_handles_an_incident(client: Client, admin: dict[str, str
     entry = (await client.get("/api/audit", headers=admin)).json()["items"][0]
     assert (entry["action"], entry["target"], entry["reason"]) == ("incident.mute", opened.id, "deploy")
     await sync(store, 20, replace(INCIDENT, count=10))
-    assert not any(record.is_muted for record in await store.run(list_open()))
+    records = await store.run(list_open())
+    assert INCIDENT.key in [record.incident.key for record in records]
+    assert not any(record.is_muted for record in records)
 
 
 @pytest.mark.parametrize(("action", "body"), [("mute", {}), ("mute", {"seconds": 0}), ("assign", {"assignee": "who"})])

@@ -177,7 +177,8 @@ async def test_a_defect_in_one_page_does_not_end_live_updates(store: Store) -> N
 
         update = await next_update(live.subscribe(Topic(fine)).updates())
 
-        assert update.data == (1,) or update.data[0] > 1
+        [times] = update.data
+        assert 1 <= times <= fine.times
 
 
 async def test_listeners_end_when_the_server_stops(store: Store) -> None:

@@ -81,6 +81,7 @@ def test_every_panel_shows_something_and_every_rule_asks_for_what_exists(prometh
     assert len(expressions) > 50
 
     missing = {(what, name) for what, expression in expressions for name in _NAME.findall(expression)}
+    assert missing
     assert {(what, name) for what, name in missing if name not in names} == set()
     assert [what for what, expression in panel_expressions() if not prometheus.query(expression)] == []
     for _, expression in rule_expressions():

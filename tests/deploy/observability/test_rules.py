@@ -72,9 +72,17 @@ def test_a_page_says_what_it_means_where_to_look_what_to_do_and_whom_to_wake(pat
         "What to do",
         "Whom to wake",
     ]
-    for command in re.findall(r"^leaseforge ([a-z-]+(?: [a-z-]+)?)", text, re.MULTILINE):
-        assert command.split()[0] in COMMANDS, f"there is no `leaseforge {command}`"
-    for name in re.findall(r"`((?:leaseforge)_\w+)`", text):
+
+
+def test_the_pages_name_only_commands_and_metrics_that_exist() -> None:
+    text = "\n".join(path.read_text("utf-8") for path in RUNBOOK.glob("*.md"))
+    commands = re.findall(r"(?:^ *|`)leaseforge ([a-z-]+)", text, re.MULTILINE)
+    metrics = re.findall(r"`(leaseforge_\w+)`", text)
+
+    assert commands
+    assert [command for command in commands if command not in COMMANDS] == []
+    assert metrics
+    for name in metrics:
         assert f"`{name}`" in (ROOT / "docs" / "reference/metrics.md").read_text("utf-8"), name
 
 
@@ -86,6 +94,7 @@ def panels() -> list[dict[str, Any]]:
 def test_panels_have_ids_places_and_data_of_their_own() -> None:
     assert len({panel["id"] for panel in panels()}) == len(panels())
     taken: set[tuple[int, int]] = set()
+    assert panels()
     for panel in panels():
         place = panel["gridPos"]
         assert place["x"] + place["w"] <= 24
@@ -109,11 +118,13 @@ def test_sums_over_servers_are_taken_of_the_maximum() -> None:
     """Figures of the installation come from every server: a sum over servers would count them twice."""
     of_all = re.findall(r"^\| `(\w+)`", _section("Of the installation"), re.MULTILINE)
     expressions = [target["expr"] for panel in panels() for target in panel.get("targets", ())]
-    for expression in (*expressions, *(rule["expr"] for rule in RULES)):
-        for name in of_all:
-            for found in re.finditer(rf"\b{name}\b", expression):
-                before = expression[: found.start()]
-                assert re.search(r"max(?: by \([a-z, ]+\))? ?\((?:(?:rate|increase)\()?$", before), expression
+    expressions += [rule["expr"] for rule in RULES]
+    uses = [found for expression in expressions for name in of_all for found in re.finditer(rf"\b{name}\b", expression)]
+
+    assert uses
+    for found in uses:
+        before = found.string[: found.start()]
+        assert re.search(r"max(?: by \([a-z, ]+\))? ?\((?:(?:rate|increase)\()?$", before), found.string
 
 
 def _section(heading: str) -> str:
@@ -135,12 +146,14 @@ DOCUMENTS = [
 ]
 
 
-@pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)
-def test_links_lead_somewhere(path: Path) -> None:
-    for target in re.findall(r"\]\(([^)]+)\)", path.read_text("utf-8")):
+def test_links_lead_somewhere() -> None:
+    links = [(path, target) for path in DOCUMENTS for target in re.findall(r"\]\(([^)]+)\)", path.read_text("utf-8"))]
+
+    assert links
+    for path, target in links:
         name, _, anchor = target.partition("#")
         linked = (path.parent / name).resolve() if name else path
-        assert linked.exists(), target
+        assert linked.exists(), f"{path.name}: {target}"
         if anchor:
             headings = re.findall(r"^#+ (.+)$", linked.read_text("utf-8"), re.MULTILINE)
             assert anchor in {re.sub(r"[^a-z0-9 -]", "", one.lower()).replace(" ", "-") for one in headings}, target

@@ -16,7 +16,7 @@ from leaseforge.model.job_request import NewJob, copy_job
 from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge.model.names import name_problems
 from leaseforge.model.options import OPTIONS, find_conflicts, to_fields, without_options
-from leaseforge.model.validation import check_job, list_options
+from leaseforge.model.validation import list_options, set_options
 
 DEFAULT_QUEUE = "default"
 EVERY_QUEUE = "*"
@@ -241,39 +241,36 @@ def apply_options(
 
     With the task's code at hand, `compute` returns the value of its function for an option, or None.
     """
-    values = {} if task is None else _inherit_fields(job, task, compute)
-    if not values and queue == job.queue:
+    declared = task and _list_declared(task)
+    added = _inherit_options(job, declared, compute) if declared else {}
+    has_task_limit = task is not None and task.has_max_attempts and "max_attempts" in job.inherits
+    if not added and not has_task_limit and queue == job.queue:
         return job
     completed = copy_job(job)
-    completed.queue, completed.inherits, completed.as_sent = queue, frozenset(), {"queue": job.queue}
-    if not values:
-        return completed
-    for name, value in values.items():
-        completed.as_sent[name] = getattr(job, name)
-        setattr(completed, name, value)
-    return check_job(completed)
+    completed.queue, completed.inherits = queue, frozenset()
+    completed.as_sent = {"queue": job.queue} | {field: getattr(job, field) for field in to_fields(added)}
+    if has_task_limit:  # the worker applies it
+        completed.as_sent["options"], completed.options = job.options, replace(job.options, max_attempts=None)
+    return set_options(completed, added) if added else completed
 
 
-def _inherit_fields(job: NewJob, task: TaskOptions, compute: Callable[[str], Any] | None) -> dict[str, Any]:
-    fields = {}
-    if task.has_max_attempts and "max_attempts" in job.inherits:
-        fields["options"] = replace(job.options, max_attempts=None)  # the worker applies the task's
-    if not (declared := _list_declared(task)):
-        return fields
-    given = list_options(job) | ({"priority": job.priority} if job.priority else {})
+def _inherit_options(job: NewJob, declared: Mapping[str, Any], compute: Callable[[str], Any] | None) -> dict[str, Any]:
+    given = list_options(job)
+    if job.priority:
+        given["priority"] = job.priority
     usable = _find_usable(job, declared, given)
     added = merge_options(job.type, usable, given, partial(_compute_for_payload, job, declared, compute))
-    needed = {OPTIONS[name].needs for name in added} - given.keys()
-    missing = [name for name in ("key", "cost", "unique") if added.get(name) is None and name in needed | added.keys()]
-    if "key" in missing and "key" not in needed:  # the job then has no fairness key
-        missing.remove("key")
+    needed = {OPTIONS[name].needs for name in added}
+    if added.get("key", "") is None and "key" not in needed:  # the job then has no fairness key
         del added["key"]
-    if missing:
-        is_in_worker = compute is not None
-        raise BadInput(
-            [FieldProblem(name, _describe_missing(job.type, declared.get(name), is_in_worker)) for name in missing]
-        )
-    return fields | to_fields(added)
+    problems = [
+        FieldProblem(name, _describe_missing(job.type, declared.get(name), is_in_worker=compute is not None))
+        for name in ("key", "cost", "unique")
+        if (name in added or name in needed) and added.get(name) is None and name not in given
+    ]
+    if problems:
+        raise BadInput(problems)
+    return added
 
 
 def _find_usable(job: NewJob, declared: Mapping[str, Any], given: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -298,7 +295,7 @@ def _compute_for_payload(
     return None if name_problems(name, value, MAX_KEY_BYTES) else value
 
 
-def _describe_missing(job_type: str, function: Computed | None, is_in_worker: bool) -> str:
+def _describe_missing(job_type: str, function: Computed | None, *, is_in_worker: bool) -> str:
     if function is None:
         return f"is required: the other options of task '{job_type}' need it"
     if function.name:

@@ -34,8 +34,6 @@ async def test_second_request_gets_the_first_job_with_its_own_payload(client, he
     ("options", "field"),
     [
         ({"unique_key": None}, "debounce_seconds"),
-        ({"debounce_for_seconds": 1}, "debounce_for_seconds"),
-        ({"expires_seconds": 0}, "expires_seconds"),
         ({"expires_seconds": 1, "expires_at": "2100-01-01T00:00:00Z"}, "expires_at"),
     ],
 )

@@ -1,6 +1,7 @@
 """Through every door, a job gets the options that `task.enqueue` gives it, or the refusal names the field to send."""
 
 import json
+from datetime import datetime
 
 import grpc
 import pytest
@@ -11,6 +12,7 @@ from leaseforge_api.grpc import queue_pb2 as messages
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub
 from tests.api.grpc.conftest import as_metadata, gateway
 from tests.support import eventually
+from tests.support.every_option import JOURNAL_REFUSAL, JOURNAL_REQUEST, REQUESTS, for_api, read_back
 from tests.support.published_tasks import disable_catalog_caches, publish
 from tests.support.secure_redis import secure_url
 
@@ -84,8 +86,8 @@ class Doors:
             if result.message:
                 raise RefusedError(result.message)
 
-    async def python(self, name):
-        await self._python.enqueue(name, PAYLOAD)
+    async def python(self, name, **options):
+        await self._python.enqueue(name, PAYLOAD, **options)
 
     async def python_many(self, name):
         await self._python.enqueue_many([named_job(name, PAYLOAD)])
@@ -191,3 +193,36 @@ async def test_null_leaves_an_option_to_the_task(doors, python):
     await doors.rest("ordered", **dict.fromkeys(["queue", "priority", "key", "ordered", "cost", "unique_key"]))
 
     assert (await take(python, "ordered"))[:6] == ("events", 0, "Ada", 1, True, 9)
+
+
+def for_grpc(options):
+    return for_api(options, datetime.timestamp)
+
+
+def for_forgequeue(options):
+    """Its `max_retries` cannot say "no limit", but that is its default."""
+    return {name: value for name, value in for_grpc(options).items() if name != "max_attempts"}
+
+
+def for_python(options):
+    return {name.removesuffix("_at"): value for name, value in options.items()}
+
+
+@pytest.mark.parametrize(
+    ("door", "convert"),
+    [("rest", for_api), ("grpc_list", for_grpc), ("forgequeue", for_forgequeue), ("python", for_python)],
+)
+async def test_door_passes_every_option(doors, python, door, convert):
+    for number, options in enumerate(REQUESTS):
+        await getattr(doors, door)(f"job{number}", **convert(options))
+
+        [found] = [job async for job in python.jobs(f"type:job{number}")]
+        assert read_back(await python.job(found.id), options) == options
+    with pytest.raises((RefusedError, BadInput), match=JOURNAL_REFUSAL):
+        await getattr(doors, door)("journaled", **convert(JOURNAL_REQUEST))
+
+
+@pytest.mark.parametrize("seconds", [float("nan"), float("inf"), -1e18, 1e18])
+async def test_grpc_refuses_a_number_that_is_no_time(doors, seconds):
+    with pytest.raises(RefusedError, match=r"tasks\[0\].scheduled_at: must be a time"):
+        await doors.grpc_list("late", scheduled_at=seconds)

@@ -10,6 +10,7 @@ from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Api, Run
 from tests.support import eventually_sync
+from tests.support.every_option import JOURNAL_REFUSAL, JOURNAL_REQUEST, REQUESTS, for_api, read_back
 from tests.support.published_tasks import publish
 
 pytestmark = pytest.mark.usefixtures("api")
@@ -26,6 +27,21 @@ def test_it_prints_the_id_of_a_job_as_it_was_asked_for(run: Run, api_store: Sync
     assert job.payload == b'{ "a":1.10 }'
     assert (job.options.max_attempts, job.options.timeout_ms, job.unique_key) == (0, 30_000, "k")
     assert job.created_by == "admin"
+
+
+def as_flags(options):
+    for field, value in for_api(options).items():
+        flag = "--" + {"scheduled_at": "at", "tags": "tag"}.get(field, field.removesuffix("_seconds").replace("_", "-"))
+        for each in value if isinstance(value, list) else [value]:
+            yield from [flag] if each is True else [flag, str(each)]
+
+
+def test_it_passes_every_option(run: Run, api_store: SyncStore) -> None:
+    ids = [run("enqueue", "echo", *as_flags(options)).out.strip() for options in REQUESTS]
+
+    stored = [read_back(api_store.run(get_job(job_id)), options) for job_id, options in zip(ids, REQUESTS, strict=True)]
+    assert stored == list(REQUESTS)
+    assert JOURNAL_REFUSAL in run("enqueue", "echo", *as_flags(JOURNAL_REQUEST)).err
 
 
 def test_the_payload_may_come_from_the_input_or_a_file(run: Run, api_store: SyncStore, tmp_path: Path) -> None:

@@ -23,6 +23,7 @@ from leaseforge_console.job_detail.new_views import blank, parse_job
 from tests.api.support import report_worker
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.console.job_detail.test_edit import typed_in
+from tests.support.every_option import JOURNAL_REFUSAL, JOURNAL_REQUEST, REQUESTS, read_back
 
 PATH = "/console/jobs/new"
 
@@ -57,6 +58,27 @@ async def test_a_whole_form_makes_the_job_it_says(operator: Visitor, store: Stor
     assert (job.options.max_attempts, job.options.timeout_ms) == (0, 30_000)
     assert (job.unique_key, job.tags, job.created_by) == ("order 17", ("vip", "eu"), "operator")
     assert "Job created. No worker runs mail." in words((await operator.get(answer.headers["location"])).text)
+
+
+def as_texts(options):
+    def write(value):
+        if isinstance(value, datetime):
+            return f"{value:%Y-%m-%dT%H:%M:%S}"
+        return ", ".join(value) if isinstance(value, list) else "yes" if value is True else str(value)
+
+    return {{"key": "job_key", "unique": "unique_key"}.get(name, name): write(value) for name, value in options.items()}
+
+
+async def test_the_form_has_every_option_and_passes_it(operator: Visitor, store: Store) -> None:
+    shown = set(re.findall(r'name="(\w+)"', (await operator.get(PATH)).text))
+
+    for options in REQUESTS:
+        _, answer = await fill(operator, **as_texts(options))
+
+        assert as_texts(options).keys() <= shown
+        assert read_back(await job_behind(store, answer), options) == options
+    _, refused = await fill(operator, **JOURNAL_REQUEST)
+    assert (refused.status_code, JOURNAL_REFUSAL in refused.text) == (422, True)
 
 
 async def test_a_time_is_taken_as_utc(operator: Visitor, store: Store) -> None:
@@ -194,13 +216,13 @@ async def test_a_form_is_filled_in_like_a_job(operator: Visitor, store: Store) -
 
 
 @pytest.mark.parametrize("options", [{}, {"key": "acme", "ordered": True}, {"cost": 5}])
-async def test_a_duplicate_keeps_key_and_cost_and_warns_that_it_loses_its_own_order(operator, store, options):
+async def test_a_duplicate_keeps_key_cost_and_order(operator, store, options):
     job = await store.run(enqueue_job(new_job("send_email", **options)))
 
     page = (await operator.get(f"{PATH}?like={job.id}")).text
 
     assert ('value="acme"' in page, 'value="5"' in page) == ("key" in options, "cost" in options)
-    assert ("are not copied" in page) == ("ordered" in options)
+    assert ('value="yes" selected' in page) == ("ordered" in options)
 
 
 async def test_roles_see_no_more_than_they_may(visit: Callable[[Role], Any], store: Store) -> None:

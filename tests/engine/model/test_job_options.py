@@ -80,10 +80,9 @@ def test_run_task_uses_the_same_options() -> None:
         (tidy.job(), None, {"delay": 1}, "when you create it"),
         (charge, None, {"cents": 5}, "one positional payload"),
         (tidy, None, {"delay_msec": 5}, r"did you mean delay, in seconds\?"),
-        (tidy, None, {"delay": -1, "priority": "high"}, "delay.* from 0 to 315,360,000 seconds.*priority"),
+        (tidy, None, {"delay": -1, "priority": "high"}, "priority.*delay.* from 0 to 315,360,000 seconds"),
         *((tidy, None, {"delay": value}, "or a timedelta") for value in ("5", True, float("nan"), float("inf"))),
         (tidy, None, {"unique": ""}, r"unique\b.*empty"),
-        (tidy, None, {"unique_for": 5}, "needs the option unique"),
         (tidy, None, {"tags": "urgent"}, "list of strings"),
     ],
 )

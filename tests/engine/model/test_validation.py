@@ -2,7 +2,6 @@
 
 import uuid
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
 
 import msgspec
@@ -13,13 +12,7 @@ from leaseforge.model.errors import BadInput, PayloadTooLarge
 from leaseforge.model.jobs import NewJob, Options
 from leaseforge.model.names import is_job_id
 from leaseforge.model.validation import BYTES, JSON, check_job, new_job, plain_job
-
-SOON = datetime.now(UTC) + timedelta(hours=1)
-TRACEPARENT = "00-" + "a" * 32 + "-" + "b" * 16 + "-01"
-
-
-WRITTEN = ("\u05d0\u05d1 \u0623\u0628 \u0e01\u0e34 \uac00 \u4e2d e\u0301", "\u2764\ufe0f \U0001f469\U0001f3fd")
-"""Hebrew, Arabic, Thai, Korean, Chinese, a combining accent and emoji."""
+from tests.engine.model.test_options import UNSEEN, WRITTEN
 
 
 @dataclass
@@ -62,74 +55,21 @@ def test_a_job_gets_an_id_of_its_own() -> None:
     assert (first.queue, first.priority, first.options) == ("default", 0, Options())
 
 
-@pytest.mark.parametrize(
-    "fields",
-    [
-        {"queue": "a"},
-        {"queue": "A.b_c-9" * 9},
-        {"priority": limits.MIN_PRIORITY},
-        {"priority": limits.MAX_PRIORITY},
-        {"delay_ms": 0},
-        {"delay_ms": limits.MAX_DELAY_MS},
-        {"at": SOON},
-        {"at": datetime(1, 1, 1, tzinfo=timezone(timedelta(hours=14)))},
-        {"id": "00000000-0000-0000-0000-000000000000"},
-        {"idempotency_key": "k" * limits.MAX_KEY_BYTES},
-        {"idempotency_key": "schlüssel {}"},
-        {"max_attempts": 0},
-        {"max_attempts": limits.MAX_ATTEMPTS},
-        {"timeout_ms": 1},
-        {"timeout_ms": limits.MAX_TIMEOUT_MS},
-        {"backoff_base_ms": 0, "backoff_cap_ms": limits.MAX_BACKOFF_MS},
-        {"tags": ["x" * limits.MAX_TAG_BYTES] * limits.MAX_TAGS},
-        {"content_type": "text/plain; charset=utf-8"},
-        {"traceparent": TRACEPARENT},
-        {"created_by": "ops@example.com"},
-        {"idempotency_key": "\u202e\x85\u200b"},  # no person reads it
-        {"type": "😀" * 32},
-        *({"type": text} for text in WRITTEN),
-        {"tags": WRITTEN},
-    ],
-    ids=of_kind,
-)
-def test_values_within_their_limits_are_accepted(fields: dict[str, Any]) -> None:
-    job = new_job(**{"type": "work"} | fields)
+@pytest.mark.parametrize("name", ["😀" * 32, *WRITTEN], ids=of_kind)
+def test_a_type_within_its_limits_is_accepted(name: str) -> None:
+    job = new_job(name)
 
     assert check_job(job) is job
 
 
 NEVER = object()
-UNSEEN = (
-    *("a\x85b", "\x9b31m", "a\u2028b", "a\u2029"),  # controls, line separators
-    *("\u202egnp.exe", "\u2066a", "a\u200f", "\u061ca"),  # marks that change the direction of text
-    *("pay\u200bment", "\ufeffa", "a\u00adb", "a\u2060b", "a\u200db", "a\U000e0041"),  # invisible characters
-)
 
 
 @pytest.mark.parametrize(
     ("field", "value"),
     [
-        *(("queue", name) for name in ("", "a b", "a/b", "{a}", "ä", "a\n", "a\x00", "sys", "x" * 65, None, 7, b"a")),
         *(("type", text) for text in ("", "a\nb", "\x7f", "\ud800", "x" * (limits.MAX_TYPE_BYTES + 1), "é" * 65, None)),
-        *(("priority", n) for n in (limits.MIN_PRIORITY - 1, limits.MAX_PRIORITY + 1, 1.0, "1", True, None)),
-        *(("delay_ms", n) for n in (-1, limits.MAX_DELAY_MS + 1, 0.5, "5", None)),
-        ("at", datetime(2030, 1, 1)),  # without a zone on purpose
-        ("at", datetime.now(UTC) + timedelta(days=3700)),
-        ("at", datetime.max.replace(tzinfo=UTC)),
-        ("at", "2030-01-01T00:00:00Z"),
-        *(("id", text) for text in ("", "7", str(uuid.uuid4()).upper(), uuid.uuid4().hex, "x" * 36, 7)),
-        *(("idempotency_key", text) for text in ("", "a\tb", "k" * (limits.MAX_KEY_BYTES + 1), 7)),
-        *(("max_attempts", n) for n in (-1, limits.MAX_ATTEMPTS + 1, "3", True)),
-        *(("timeout_ms", n) for n in (0, -1, limits.MAX_TIMEOUT_MS + 1)),
-        *(("backoff_base_ms", n) for n in (-1, limits.MAX_BACKOFF_MS + 1)),
-        ("backoff_cap_ms", -1),
-        *(("tags", tags) for tags in ("mail", ("a", ""), ["x" * 65], ("a",) * 17, ("a", 7), {"a": 1}, 7, None)),
-        *(("content_type", text) for text in ("text\r\nx", "x" * 65, 7)),
-        *(("traceparent", text) for text in ("", "00-zz", TRACEPARENT.upper(), TRACEPARENT + "-x", 7)),
-        *(("created_by", text) for text in ("", "a\x00b", "x" * 257)),
         *(("type", text) for text in UNSEEN),
-        *(("tags", ["seen", text]) for text in UNSEEN),
-        *((field, "a\u200bb") for field in ("unique_key", "created_by", "content_type")),
         ("payload", float("nan")),
         ("payload", {"deep": [{"er": (1, float("-inf"))}]}),
         ("payload", {"text": "\ud800"}),
@@ -143,19 +83,6 @@ def test_an_invalid_value_names_its_field(field: str, value: Any) -> None:
         new_job(**{"type": "work", field: value})
 
     assert [problem.field for problem in refused.value.problems] == [field]
-
-
-def test_all_invalid_fields_are_reported_together() -> None:
-    with pytest.raises(BadInput) as refused:
-        new_job("", queue="a b", priority=2**40, delay_ms=-1, tags=["", "ok"], max_attempts=-1)
-
-    told = {problem.field for problem in refused.value.problems}
-    assert told == {"type", "queue", "priority", "delay_ms", "tags", "max_attempts"}
-
-
-def test_a_delay_and_an_instant_exclude_each_other() -> None:
-    with pytest.raises(BadInput, match="cannot be combined with a delay"):
-        new_job("work", at=SOON, delay_ms=1)
 
 
 def test_too_deeply_nested_json_is_refused() -> None:
@@ -188,7 +115,7 @@ def test_a_payload_over_the_limit_is_refused_with_its_size(payload: Any) -> None
     ("field", "value"),
     [
         ("payload", "text"),
-        ("tags", ["a"]),
+        ("tags", "a"),
         ("options", Options(backoff_base_ms="soon")),  # type: ignore[arg-type]  # what a careless caller does
         ("traceparent", "x"),
         ("id", "x"),

@@ -1,12 +1,11 @@
 """The options `ordered` and `cost` of tasks and jobs, and the combinations that are refused."""
 
-import math
 from decimal import Decimal
 from fractions import Fraction
 
 import pytest
 
-from leaseforge import BadInput, Client, Schedule, TaskError, named_job, task
+from leaseforge import BadInput, Client, Schedule, TaskError, task
 from leaseforge.testing import run_task
 
 
@@ -40,24 +39,6 @@ def test_idempotency_key_ignores_both_options(redis_url):
         first = client.enqueue("post", key="a", idempotency_key="once")
 
         assert client.enqueue("post", key="a", idempotency_key="once", ordered=True, cost=5).id == first.id
-
-
-@pytest.mark.parametrize(
-    ("options", "message"),
-    [
-        ({"ordered": True, "key_limit": 2}, "leave out key_limit"),
-        ({"ordered": True, "unique": "u", "debounce": 1}, "cannot be combined with debounce"),
-        ({"ordered": "yes"}, "must be True or False"),
-        *(({"cost": cost}, "must be a number from 0") for cost in (-1, 10**400, math.nan, Decimal("sNaN"), "5", True)),
-    ],
-)
-def test_invalid_options_are_refused_for_tasks_and_jobs(options, message):
-    with pytest.raises(TaskError, match=message):
-        task(name="invalid", key="a", **options)(lambda: None)
-    with pytest.raises(BadInput, match=message):
-        named_job("post", key="a", **options)
-    with pytest.raises(BadInput, match=message):
-        post.using(**options).job("acme")
 
 
 @pytest.mark.parametrize(

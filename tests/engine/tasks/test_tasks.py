@@ -84,7 +84,7 @@ def test_options_out_of_range_are_refused_by_name(options: dict[str, Any], word:
 
 
 def test_all_invalid_options_are_reported_together() -> None:
-    with pytest.raises(TaskError, match=r"task 'both'.*timeout.*max_attempts"):
+    with pytest.raises(TaskError, match=r"task 'both'.*max_attempts.*timeout"):
 
         @task(name="both", max_attempts=-1, timeout=0)
         def handler(ctx: Context) -> None: ...

@@ -141,21 +141,3 @@ def test_follow_up_debounces(live_queue):
 def test_then_of_a_batch_cannot_be_debounced(live_queue):
     with pytest.raises(BadInput, match="remove `debounce`"):
         live_queue.run(create_batch([], request(1)))
-
-
-@pytest.mark.parametrize(
-    ("options", "field"),
-    [
-        ({"unique": None}, "debounce"),
-        ({"delay": 5}, "debounce"),
-        ({"debounce": 0}, "debounce"),
-        ({"debounce": 31 * 86_400}, "debounce"),
-        ({"debounce_for": 59}, "debounce_for"),
-        ({"debounce": None, "debounce_for": 60}, "debounce_for"),
-    ],
-)
-def test_invalid_options_are_refused_by_name(options, field):
-    with pytest.raises(BadInput) as refused:
-        request(1, **options)
-
-    assert [problem.field for problem in refused.value.problems] == [field]

@@ -164,14 +164,6 @@ def test_idempotency_key_covers_the_option(live_queue):
         live_queue.add(idempotency_key="once")
 
 
-@pytest.mark.parametrize("expires", [0, -1, "5m", True, float("nan"), 1e12, PAST.replace(tzinfo=None)])
-def test_invalid_value_is_refused_by_name(expires):
-    with pytest.raises(BadInput) as refused:
-        named_job("work", expires=expires)
-
-    assert [problem.field for problem in refused.value.problems] == ["expires"]
-
-
 def test_moved_job_keeps_its_time(live_queue):
     before = live_queue.job(live_queue.add(tags=("moves",), expires_ms=HOUR_MS))
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge import BadInput, Context, named_job, task
+from leaseforge import Context, task
 from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job, promote_job, restore_job, retry_job
@@ -29,12 +29,6 @@ def charge(ctx: Context, order: dict[str, str]) -> None: ...
 def test_options_of_a_job_override_its_task(options: dict[str, Any], expected: tuple[str, int]) -> None:
     job = charge.job({"customer": "acme"}, **options)
     assert (job.key, job.key_limit) == expected
-
-
-@pytest.mark.parametrize("options", [{"key": 7}, {"key_limit": 1}, {"key": "a", "key_limit": 0}])
-def test_invalid_keys_and_limits_are_refused(options: dict[str, Any]) -> None:
-    with pytest.raises(BadInput, match="key"):
-        named_job("work", **options)
 
 
 @pytest.mark.parametrize(("flood_key", "other_key"), [("a", "b"), (None, "b"), ("a", None)])

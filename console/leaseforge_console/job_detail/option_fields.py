@@ -41,7 +41,7 @@ def _describe_field(name: str) -> OptionField:
     option, label = REQUEST_OPTIONS[name], _LABELS.get(name) or name.replace("_", " ").capitalize()
     match option.type:
         case Flag():
-            return OptionField(name, label, option.help, (("", "Task default"), ("yes", "Yes"), ("no", "No")))
+            return OptionField(name, label, option.help, (("", "Default"), ("yes", "Yes"), ("no", "No")))
         case DurabilityChoice():
             choices = tuple(("" if each == "auto" else each, each.capitalize()) for each in option.type.CHOICES)
             return OptionField(name, label, option.help, choices)
@@ -49,7 +49,9 @@ def _describe_field(name: str) -> OptionField:
             return OptionField(name, label, f"{option.help} Time zone: {TIME_ZONE.get()}", input_type="datetime-local")
         case Tags():
             return OptionField(name, label, f"{option.help} Separate them with commas.")
-    return OptionField(name, label, option.help, placeholder=None if "Default:" in option.help else "Task default")
+        case Duration():
+            return OptionField(name, label, f"{option.help} Such as 90 s or 15 min.", placeholder="Default")
+    return OptionField(name, label, option.help, placeholder="Default")
 
 
 def read_fields(texts: Mapping[str, str]) -> tuple[dict[str, Any], list[FieldProblem]]:

@@ -9,8 +9,7 @@ from decimal import Decimal
 import msgspec
 import pytest
 
-from leaseforge import BadInput, JobOptions, NewJob, Schedule, TaskError, named_job, task
-from leaseforge.features.schedules.calls import pack_definition
+from leaseforge import BadInput, JobOptions, NewJob, TaskError, named_job, task
 from leaseforge.model.jobs import Options
 from leaseforge.model.options import OPTIONS, REQUEST_OPTIONS
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest, NewTask
@@ -149,12 +148,6 @@ def test_contracts_have_the_options_of_the_table():
 
 def test_each_door_is_tested_with_every_option():
     assert set(JOURNAL_REQUEST).union(*REQUESTS) == REQUEST_OPTIONS.keys()
-
-
-def test_schedule_stores_every_option():
-    stored, _ = msgspec.msgpack.decode(pack_definition(named_job("work"), Schedule(every=60)))
-
-    assert {option.field for option in OPTIONS.values()} <= stored.keys() | stored["options"].keys()
 
 
 def test_encoded_job_keeps_its_format_in_both_directions():

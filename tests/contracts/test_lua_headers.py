@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from leaseforge.features.migrations.conversion import SCRIPTS as MIGRATIONS
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import QUEUE_KEYS, SYSTEM, queue_key
 from leaseforge.store.permissions import reader_permissions
@@ -309,35 +310,31 @@ def test_every_key_of_a_call_is_the_one_its_name_says_and_all_lie_in_one_slot(su
             assert len({re.match(r"lf:\{[^}]+\}:", value)[0] for _, value in call.keys}) == 1  # type: ignore[index]  # no match fails
 
 
-def test_a_script_reads_exactly_the_arguments_its_header_names(subtests: pytest.Subtests) -> None:
+def test_a_script_reads_every_argument_its_header_names(subtests: pytest.Subtests) -> None:
     for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             declared = header(library, name)
             code = body(library.source(name))
-            fixed, group = len(declared.args), len(declared.repeated)
 
-            numbered = {int(number) for number in re.findall(r"\bA\[(\d+)\]", code)}
-            assert numbered <= set(range(1, fixed + 1))
-            if "A[A" not in code:
-                assert numbered == set(range(1, fixed + 1))
-            loops = re.findall(r"for i = (\d+), #A(?:, (\d+))? do", code)
-            tails = re.findall(r"unpack\(A, (\d+)\)", code)
-            assert {(int(first), int(step or 1)) for first, step in loops} <= {(fixed + 1, group)}
-            assert {int(first) for first in tails} <= {fixed + 1}
-            assert bool(loops or tails) == bool(group)
+            assert set(re.findall(r"\bA\.(\w+)\b(?!\[)", code)) >= set(declared.args)
+            if "A.rest" not in code and name != "preview_enqueue":  # which takes all arguments of enqueue
+                assert set(re.findall(r"\bA\.(\w+)\[", code)) == set(declared.repeated)
 
 
-def test_composed_scripts_pass_the_arguments_that_their_parts_take() -> None:
-    exchange, sweep = (header(SCRIPTS, name) for name in ("exchange", "sweep"))
-    settle, claim, recover, promote, trim = (
-        header(SCRIPTS, name) for name in ("settle", "claim", "recover", "promote", "trim")
-    )
+def test_no_file_reads_an_argument_by_its_position(subtests: pytest.Subtests) -> None:
+    for library in (SCRIPTS, AUTH, MIGRATIONS):
+        for name in library.names() + library.parts():
+            with subtests.test(name):
+                assert not re.findall(r"\bA\[.*|#A\b(?!\.).*|\(A, \d.*|\bARGV\b.*", body(library.source(name)))
 
-    assert exchange.args == claim.args
-    assert exchange.repeated == settle.repeated
-    assert promote.args == sweep.args[:1]
-    assert recover.args == sweep.args[:6]
-    assert trim.args == (*sweep.args[6:10], "refused_bytes")
+
+def test_files_that_pass_on_repeated_arguments_name_them_as_their_receiver_does() -> None:
+    senders = ("enqueue_forwarded", "preview_enqueue", "start_batch", "add_members", "fire_schedule", "unstored_jobs")
+    job = header(SCRIPTS, "enqueue").repeated
+
+    assert {header(SCRIPTS, name).repeated for name in senders} == {job}
+    assert f"local JOB_ARGUMENTS = {len(job)}\n" in SCRIPTS.source("enqueue")
+    assert header(SCRIPTS, "exchange").repeated == header(SCRIPTS, "settle").repeated
 
 
 @pytest.mark.parametrize(

@@ -21,8 +21,8 @@ local function leave_out_held(K, A, counts)
   end
   table.sort(held_at)
   local earlier = 0
-  for i = 1, #A do
-    while held_at[earlier + 1] and held_at[earlier + 1] < tonumber(A[i]) do
+  for i = 1, #A.before_ms do
+    while held_at[earlier + 1] and held_at[earlier + 1] < tonumber(A.before_ms[i]) do
       earlier = earlier + 1
     end
     counts[i] = counts[i] - earlier
@@ -33,8 +33,8 @@ local function count_due(K, A)
   local replies = {}
   for n, key in ipairs({ K.scheduled, K.retrying }) do
     local counts, total, last = {}, redis.call('ZCARD', key), 0
-    for i = 1, #A do
-      last = last < total and redis.call('ZCOUNT', key, '-inf', '(' .. A[i]) or total
+    for i = 1, #A.before_ms do
+      last = last < total and redis.call('ZCOUNT', key, '-inf', '(' .. A.before_ms[i]) or total
       counts[i] = last
     end
     replies[n] = counts

@@ -25,9 +25,9 @@ end
 
 local function find_restorable(K, A)
   local found = {}
-  for i = 1, #A, 3 do
-    if has_jobs(K, A[i], A[i + 1], A[i + 2]) then
-      found[#found + 1] = A[i]
+  for i = 1, #A.operation do
+    if has_jobs(K, A.operation[i], A.start_ms[i], A.end_ms[i]) then
+      found[#found + 1] = A.operation[i]
     end
   end
   return found

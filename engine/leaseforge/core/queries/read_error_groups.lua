@@ -7,8 +7,8 @@
 -- uses queue
 local function read_error_groups(K, A)
   local rows = {}
-  for i = 1, #A do
-    local group = A[i]
+  for i = 1, #A.group do
+    local group = A.group[i]
     local last = redis.call('HGET', K.groups, group)
     if last then
       local fields = ignore_damage(redis.pcall('HGETALL', PREFIX .. 'error:' .. group))

@@ -7,10 +7,10 @@
 -- uses queue, repeats
 local function find_repeats(K, A)
   local reply = {}
-  for i = 1, #A, 2 do
-    local is_known = redis.call('EXISTS', record_key(A[i])) == 1
-    if not is_known and A[i + 1] ~= '' then
-      local hashes = cmsgpack.unpack(A[i + 1])
+  for i = 1, #A.id do
+    local is_known = redis.call('EXISTS', record_key(A.id[i])) == 1
+    if not is_known and A.idempotency[i] ~= '' then
+      local hashes = cmsgpack.unpack(A.idempotency[i])
       hashes.idem = hashes.idem_mark and choose_idem(hashes) or hashes.idem
       local used = redis.call('GET', PREFIX .. 'idem:' .. hashes.idem)
       is_known = used and is_repeat(hashes, string.sub(used, 1, 64), {})

@@ -9,10 +9,10 @@
 -- flags allow-oom
 -- uses queue
 local function mark_reported(K, A)
-  for i = 1, #A, 3 do
-    local name, key, answer = A[i], batch_key(A[i]), A[i + 2]
+  for i = 1, #A.batch do
+    local name, key, answer = A.batch[i], batch_key(A.batch[i]), A.answer[i]
     local rev = int_or_zero(ignore_damage(redis.pcall('HGET', key, 'rev')))
-    if answer == 'failed' or rev ~= tonumber(A[i + 1]) then
+    if answer == 'failed' or rev ~= tonumber(A.rev[i]) then
       redis.call('ZADD', K.reports, 'XX', NOW_TEXT, name)
     elseif answer == 'waiting' then
       redis.call('ZADD', K.reports, 'XX', text(NOW + 30000), name)

@@ -9,9 +9,9 @@
 -- uses queue, admission
 local function preview_enqueue(K, A)
   local seen_in_call, answer, id = {}, nil, nil
-  for i = 1, #A, 6 do
-    local extra = A[i + 5] == '' and NO_FIELDS or cmsgpack.unpack(A[i + 5])
-    answer, id = find_duplicate(A[i], A[i + 1], A[i + 2], extra, seen_in_call)
+  for i = 1, #A.id do
+    local extra = A.extra[i] == '' and NO_FIELDS or cmsgpack.unpack(A.extra[i])
+    answer, id = find_duplicate(A.id[i], A.type[i], A.payload[i], extra, seen_in_call)
     if answer == 'created' then
       seen_in_call[id] = true
       if extra.shared_id then

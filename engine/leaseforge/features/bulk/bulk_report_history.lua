@@ -10,8 +10,8 @@ local function bulk_report_history(K, A)
     return 0
   end
   redis.call('HSET', K.operation, 'history_seen_at', NOW_TEXT)
-  for i = 1, #A, 2 do
-    redis.call('HSET', K.operation, A[i], A[i + 1])
+  for i = 1, #A.field do
+    redis.call('HSET', K.operation, A.field[i], A.value[i])
   end
   return 1
 end

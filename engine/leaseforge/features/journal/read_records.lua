@@ -17,8 +17,8 @@ end
 
 local function read_records(K, A)
   local reply, bytes = {}, 0
-  for i = 1, #A do
-    local id = A[i]
+  for i = 1, #A.id do
+    local id = A.id[i]
     local key = record_key(id)
     local record = ignore_damage(redis.pcall('HGETALL', key))
     if #record == 0 then

@@ -9,8 +9,8 @@
 -- uses queue
 local function count_common(K, A)
   local keys = {}
-  for i = 1, #A do
-    keys[i] = PREFIX .. A[i]
+  for i = 1, #A.set do
+    keys[i] = PREFIX .. A.set[i]
   end
   return redis.call('ZINTERCARD', #keys, unpack(keys))
 end

@@ -5,8 +5,8 @@
 -- returns the number of stored releases
 -- flags allow-oom
 local function record_releases(K, A)
-  for i = 1, #A, 2 do
-    redis.call('ZADD', K.releases, 'LT', A[i + 1], A[i])
+  for i = 1, #A.release do
+    redis.call('ZADD', K.releases, 'LT', A.started_at[i], A.release[i])
   end
   redis.call('ZREMRANGEBYRANK', K.releases, 0, -501)
   return redis.call('ZCARD', K.releases)

@@ -19,8 +19,8 @@ local function deployed_at(K, release)
 end
 
 local function record_rollbacks(K, A)
-  for i = 1, #A, 3 do
-    local queue, release, started_at = A[i], A[i + 1], A[i + 2]
+  for i = 1, #A.queue do
+    local queue, release, started_at = A.queue[i], A.release[i], A.started_at[i]
     local previous = redis.call('HGET', K.deployed, queue)
     if previous ~= release then
       local previous_at = previous and deployed_at(K, previous)

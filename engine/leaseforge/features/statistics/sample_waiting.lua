@@ -9,14 +9,14 @@
 -- uses queue
 local function sample_waiting(K, A)
   local waiting = redis.call('ZCARD', K.ready) + int_or_zero(read_meta().held)
-  for i = 1, #A, 2 do
-    local step = tonumber(A[i])
+  for i = 1, #A.step do
+    local step = tonumber(A.step[i])
     local bucket = math.floor(NOW / 1000 / step)
-    local key = PREFIX .. 'stats:waiting:' .. A[i] .. ':' .. text(math.floor(bucket / 100))
+    local key = PREFIX .. 'stats:waiting:' .. A.step[i] .. ':' .. text(math.floor(bucket / 100))
     local peak = redis.call('HGET', key, text(bucket % 100))
     if not peak or waiting > int_or_zero(peak) then
       redis.call('HSET', key, text(bucket % 100), text(waiting))
-      redis.call('PEXPIRE', key, text(tonumber(A[i + 1]) * step * 1000))
+      redis.call('PEXPIRE', key, text(tonumber(A.kept_buckets[i]) * step * 1000))
     end
   end
   return waiting

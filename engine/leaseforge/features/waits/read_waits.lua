@@ -9,8 +9,8 @@
 -- uses queue
 local function read_waits(K, A)
   local found = {}
-  for i = 1, #A do
-    local id = A[i]
+  for i = 1, #A.id do
+    local id = A.id[i]
     local state, waits, name = unpack(read_record(id, 'waits', 'step') or {})
     local packed = state == 'scheduled' and name and waits == kind_of(name) and read_step_value(id, name)
     if packed then

@@ -7,9 +7,9 @@
 -- uses queue
 local function read_leases(K, A)
   local rows = {}
-  for i = 1, #A do
-    local expiry = redis.call('ZSCORE', K.running, A[i])
-    local record = read_record(A[i], 'token', 'attempts', 'progress', 'cancel_requested', 'parts')
+  for i = 1, #A.id do
+    local expiry = redis.call('ZSCORE', K.running, A.id[i])
+    local record = read_record(A.id[i], 'token', 'attempts', 'progress', 'cancel_requested', 'parts')
     rows[i] = expiry and record and { record[2], expiry, record[3], record[4], record[5], record[6] } or {}
   end
   return { NOW, rows }

@@ -1,7 +1,7 @@
 -- Checks and stores the jobs that an attempt has enqueued. Those for other queues go to the outbox.
 -- uses queue, enqueue, outbox, unstored_jobs
 
--- Unpacks the follow-ups of one job: strings with their lengths in front, first the queue, then the 6 arguments of
+-- Unpacks the follow-ups of one job: strings with their lengths in front, first the queue, then the arguments of
 -- enqueue. Returns `own`, the arguments for this queue, and `outgoing`, the jobs for the outbox. Raises if they
 -- cannot be stored. Returns nil if the token is stale.
 local function read_follow_ups(K, parent, token, packed)
@@ -12,9 +12,9 @@ local function read_follow_ups(K, parent, token, packed)
   local at, fields, own, outgoing = 1, {}, {}, {}
   while at <= #packed do
     fields[#fields + 1], at = struct.unpack('>I4c0', packed, at)
-    if #fields == 7 then
+    if #fields == 1 + JOB_ARGUMENTS then
       if fields[1] == '' then
-        for i = 2, 7 do
+        for i = 2, #fields do
           own[#own + 1] = fields[i]
         end
       else
@@ -39,7 +39,8 @@ local function store_follow_ups(K, families)
   local own = {}
   for _, family in ipairs(families) do
     -- Added up, because a job that is requeued keeps its earlier follow-ups.
-    ignore_damage(redis.pcall('HINCRBY', record_key(family.parent), 'follow_ups', text(#family.own / 6 + #family.outgoing)))
+    local size = #family.own / JOB_ARGUMENTS + #family.outgoing
+    ignore_damage(redis.pcall('HINCRBY', record_key(family.parent), 'follow_ups', text(size)))
     for _, job in ipairs(family.outgoing) do
       -- A member of a batch counts as open in this queue while it is in the outbox.
       if add_to_outbox(K, job.id, job.entry) and job.batch then

@@ -13,11 +13,10 @@ local function pack_entry(strings)
 end
 
 -- `kind` is follow_up, move, reply or cancel. `batch` is the name of the job's batch, or nil.
--- `request` has the first four arguments of `enqueue`.
 local function read_entry(packed)
   local origin, queue, id, job_type, payload, priority, _, extra = struct.unpack('>' .. string.rep('I4c0', 8), packed)
   extra = extra ~= '' and cmsgpack.unpack(extra) or {}
   return { kind = string.match(origin, '^(%a+):') or 'follow_up', origin = origin, queue = queue, payload = payload,
     batch = extra.batch_queue and extra.batch_queue .. '/' .. extra.batch, changed_types = extra.changed_types,
-    request = { id, job_type, payload, priority }, extra = extra }
+    request = { id = id, type = job_type, payload = payload, priority = priority }, extra = extra }
 end

@@ -1,6 +1,8 @@
 -- Handles the jobs that `enqueue` refused and whose caller gets no error: follow-ups and members of batches.
 --
 -- In place of a duplicate member, the job that it duplicates joins the batch. A refused job is stored as a dead job.
+--
+-- ARGV[1...] id text | type text | payload bytes | priority int32 | delay_ms int | extra msgpack map or empty
 -- uses queue, enqueue
 
 local CONFLICTS = {
@@ -28,17 +30,18 @@ local function join_batch(job, member)
   count_member(member.batch_queue .. '/' .. member.batch, nil, 'open')
 end
 
--- Stores `request`, the arguments of `enqueue`, as a dead job. It loses its keys, so that a retry runs it.
+-- Stores a dead job with the id, type, payload and priority in `request`. It loses its keys, so that a retry runs it.
 -- `holder` is the job or the queue that the error names.
 local function store_as_dead(K, request, extra, reason, holder)
-  local id, job_type = request[1], request[2]
+  local id, job_type = request.id, request.type
   if id == holder then
     id = derive_job_id(redis.sha1hex(id .. reason .. (extra.batch or '')))
   end
   extra.idem, extra.idem_mark, extra.unique, extra.debounce_for, extra.at_ms = nil, nil, nil, nil, nil
   are_follow_ups = true
   -- The delay keeps it out of the turns of `ready`.
-  local exception = enqueue(K, { id, job_type, request[3], request[4], '1', cmsgpack.pack(extra) })[3]
+  local exception = enqueue(K, { id = id, type = job_type, payload = request.payload, priority = request.priority,
+    delay_ms = '1', extra = cmsgpack.pack(extra) })[3]
   if exception then
     return
   end
@@ -54,13 +57,13 @@ end
 local function enqueue_without_loss(K, A, find_refusal)
   local reply = enqueue_or_refuse(K, A, find_refusal)
   for i = 3, #reply do
-    local position, answer, holder = unpack(reply[i])
-    local request = { unpack(A, 6 * position - 5, 6 * position) }
-    local extra = request[6] ~= '' and cmsgpack.unpack(request[6]) or NO_FIELDS
+    local n, answer, holder = unpack(reply[i])
+    local request = { id = A.id[n], type = A.type[n], payload = A.payload[n], priority = A.priority[n] }
+    local extra = A.extra[n] ~= '' and cmsgpack.unpack(A.extra[n]) or NO_FIELDS
     local stand_in = answer == 'duplicate' and load_stand_in(holder, extra)
     if answer == 'refused' then
       store_as_dead(K, request, extra, 'idempotency_conflict', holder)
-    elseif stand_in and can_join(stand_in, extra, request[5]) then
+    elseif stand_in and can_join(stand_in, extra, A.delay_ms[n]) then
       join_batch(stand_in, extra)
     elseif stand_in then
       store_as_dead(K, request, extra, 'batch_conflict', holder)

@@ -43,13 +43,13 @@ local function convert_outbox(cursor)
 end
 
 local function convert_jobs(K, A)
-  if A[1] == 'outbox' then
-    return convert_outbox(A[2])
+  if A.place == 'outbox' then
+    return convert_outbox(A.cursor)
   end
-  local first = tonumber(A[2])
-  local members = redis.call('ZRANGE', PREFIX .. A[1], first, first + PAGE_SIZE - 1)
+  local first = tonumber(A.cursor)
+  local members = redis.call('ZRANGE', PREFIX .. A.place, first, first + PAGE_SIZE - 1)
   for _, member in ipairs(members) do
-    local id = A[1] == 'ready' and entry_id(member) or member
+    local id = A.place == 'ready' and entry_id(member) or member
     local record = read_record(id, 'unique_key', 'options') or {}
     if record[2] then
       redis.call('HSET', record_key(id), 'holds', '1')

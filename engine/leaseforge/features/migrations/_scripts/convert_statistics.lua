@@ -45,25 +45,25 @@ end
 
 local function convert_statistics(K, A)
   local marker = PREFIX .. 'stats:migrated'
-  local position = redis.call('HGET', marker, A[1])
+  local position = redis.call('HGET', marker, A.step)
   if position == 'done' then
     return { 0, 0 }
   end
-  local newest = math.floor(NOW / 1000 / A[1])
-  local bucket, converted, read = math.max(tonumber(position) or 0, newest - A[2]), 0, 0
+  local newest = math.floor(NOW / 1000 / A.step)
+  local bucket, converted, read = math.max(tonumber(position) or 0, newest - A.kept), 0, 0
   while bucket <= newest and read < MAX_FIELDS do
-    local key = PREFIX .. 'stats:' .. A[1] .. ':' .. text(bucket)
+    local key = PREFIX .. 'stats:' .. A.step .. ':' .. text(bucket)
     local fields = ignore_damage(redis.pcall('HGETALL', key))
     if #fields > 0 then
       convert_classes(key, fields)
-      if A[1] == '3600' then
+      if A.step == '3600' then
         add_to_day(bucket, fields)
       end
       converted = converted + 1
     end
     bucket, read = bucket + 1, read + #fields / 2
   end
-  redis.call('HSET', marker, A[1], bucket > newest and 'done' or text(bucket))
+  redis.call('HSET', marker, A.step, bucket > newest and 'done' or text(bucket))
   redis.call('PEXPIRE', marker, text(9 * DAY_MS))
   return { bucket > newest and 0 or 1, converted }
 end

@@ -10,14 +10,14 @@ local FAMILIES = { accounts = true, admins = true, account = true, views = true,
   token = true, tokens = true, services = true, spent = true, attempts = true, audit = true, oidc = true, person = true }
 
 local function move_auth_keys(K, A)
-  local cursor, keys = unpack(redis.call('SCAN', A[1], 'MATCH', PREFIX .. '*', 'COUNT', 1000))
+  local cursor, keys = unpack(redis.call('SCAN', A.cursor, 'MATCH', PREFIX .. '*', 'COUNT', 1000))
   local moved = 0
   for _, key in ipairs(keys) do
     local name = string.sub(key, #PREFIX + 1)
     -- SCAN may return a key twice.
     if FAMILIES[string.match(name, '^[^:]*')] and redis.call('EXISTS', key) == 1 then
-      if redis.call('RENAMENX', key, A[2] .. name) == 0 then
-        return { cursor, moved, A[2] .. name }
+      if redis.call('RENAMENX', key, A.prefix .. name) == 0 then
+        return { cursor, moved, A.prefix .. name }
       end
       moved = moved + 1
     end

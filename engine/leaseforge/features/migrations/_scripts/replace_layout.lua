@@ -7,8 +7,8 @@
 -- flags allow-oom
 -- uses records
 local function replace_layout(K, A)
-  if redis.call('GET', PREFIX .. 'schema') == A[1] then
-    redis.call('SET', PREFIX .. 'schema', A[2])
+  if redis.call('GET', PREFIX .. 'schema') == A.expected then
+    redis.call('SET', PREFIX .. 'schema', A.version)
   end
   return redis.call('GET', PREFIX .. 'schema')
 end

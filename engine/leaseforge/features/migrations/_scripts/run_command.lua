@@ -5,5 +5,5 @@
 -- returns the reply of the command
 -- flags allow-oom
 local function run_command(K, A)
-  return redis.call(unpack(A))
+  return redis.call(unpack(A.rest))
 end

@@ -8,11 +8,10 @@
 local function read_error_groups(K, A)
   local rows = {}
   for i = 1, #A.group do
-    local group = A.group[i]
-    local last = redis.call('HGET', K.groups, group)
+    local last = redis.call('HGET', K.groups, A.group[i])
     if last then
-      local fields = ignore_damage(redis.pcall('HGETALL', PREFIX .. 'error:' .. group))
-      rows[#rows + 1] = { group, redis.call('ZCARD', PREFIX .. 'index:error:' .. group), int_or_zero(last),
+      local fields = ignore_damage(redis.pcall('HGETALL', PREFIX .. 'error:' .. A.group[i]))
+      rows[#rows + 1] = { A.group[i], redis.call('ZCARD', PREFIX .. 'index:error:' .. A.group[i]), int_or_zero(last),
         fields.err and {} or fields }
     end
   end

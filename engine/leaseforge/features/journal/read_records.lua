@@ -18,16 +18,15 @@ end
 local function read_records(K, A)
   local reply, bytes = {}, 0
   for i = 1, #A.id do
-    local id = A.id[i]
-    local key = record_key(id)
+    local key = record_key(A.id[i])
     local record = ignore_damage(redis.pcall('HGETALL', key))
     if #record == 0 then
       reply[i] = {}
     else
       local content = redis.call('MGET', key .. ':in', key .. ':out')
       local state = field_of(record, 'state')
-      local due = (state == 'scheduled' or state == 'retrying') and redis.call('ZSCORE', K[state], id)
-      local steps = field_of(record, 'steps') and ignore_damage(redis.pcall('HGETALL', steps_key(id)))
+      local due = (state == 'scheduled' or state == 'retrying') and redis.call('ZSCORE', K[state], A.id[i])
+      local steps = field_of(record, 'steps') and ignore_damage(redis.pcall('HGETALL', steps_key(A.id[i])))
       steps = steps and cmsgpack.pack(steps.err and {} or steps) or false
       reply[i] = { cmsgpack.pack(record), content[1], content[2], due, steps }
       bytes = bytes + #(content[1] or '') + #(content[2] or '') + #(steps or '')

@@ -20,14 +20,13 @@ end
 
 local function record_rollbacks(K, A)
   for i = 1, #A.queue do
-    local queue, release, started_at = A.queue[i], A.release[i], A.started_at[i]
-    local previous = redis.call('HGET', K.deployed, queue)
-    if previous ~= release then
+    local previous = redis.call('HGET', K.deployed, A.queue[i])
+    if previous ~= A.release[i] then
       local previous_at = previous and deployed_at(K, previous)
-      if previous_at and deployed_at(K, release) < previous_at and previous_at < tonumber(started_at) then
-        redis.call('ZADD', K.rollbacks, started_at, started_at .. ' ' .. release)
+      if previous_at and deployed_at(K, A.release[i]) < previous_at and previous_at < tonumber(A.started_at[i]) then
+        redis.call('ZADD', K.rollbacks, A.started_at[i], A.started_at[i] .. ' ' .. A.release[i])
       end
-      redis.call('HSET', K.deployed, queue, release)
+      redis.call('HSET', K.deployed, A.queue[i], A.release[i])
     end
   end
   redis.call('ZREMRANGEBYRANK', K.rollbacks, 0, -101)

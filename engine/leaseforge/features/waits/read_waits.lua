@@ -10,11 +10,10 @@
 local function read_waits(K, A)
   local found = {}
   for i = 1, #A.id do
-    local id = A.id[i]
-    local state, waits, name = unpack(read_record(id, 'waits', 'step') or {})
-    local packed = state == 'scheduled' and name and waits == kind_of(name) and read_step_value(id, name)
+    local state, waits, name = unpack(read_record(A.id[i], 'waits', 'step') or {})
+    local packed = state == 'scheduled' and name and waits == kind_of(name) and read_step_value(A.id[i], name)
     if packed then
-      found[#found + 1] = { id, redis.call('HGETALL', record_key(id)), name, packed }
+      found[#found + 1] = { A.id[i], redis.call('HGETALL', record_key(A.id[i])), name, packed }
     end
   end
   return found

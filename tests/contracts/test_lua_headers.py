@@ -228,6 +228,18 @@ def test_no_script_loses_a_definition_that_it_needs(subtests: pytest.Subtests) -
             assert left_out.isdisjoint(re.findall(r"\w+", without_strings_and_fields))
 
 
+def test_a_constant_that_is_a_number_is_replaced_with_its_value(tmp_path: Path) -> None:
+    (tmp_path / "main.lua").write_text(
+        "local LIMIT = 200\nlocal KEEP_MS = '8000'\nlocal NO_LIMIT = 1 / 0\nlocal last = 0\n"
+        "local function main(K, A)\n  return { LIMIT - 1, KEEP_MS, 'a LIMIT b', K.LIMIT, NO_LIMIT, last }\nend"
+    )
+
+    text = ScriptLibrary(tmp_path, base=SCRIPTS).load("main").text
+
+    assert "return { 200 - 1, '8000', 'a LIMIT b', K.LIMIT, NO_LIMIT, last }" in text
+    assert "end\nlocal NO_LIMIT = 1 / 0\nlocal last = 0\nlocal function main" in text
+
+
 def library_that_defers(folder: Path, name: str) -> ScriptLibrary:
     calls = {"shared": "1", "inner": "TABLE", "rare": "inner(shared())", "main": "A[1] and rare() or pcall(shared)"}
     (folder / "main.lua").write_text(
@@ -265,10 +277,11 @@ def test_only_a_function_that_is_called_by_name_can_be_deferred(tmp_path: Path, 
 
 
 def test_a_script_defines_each_name_once() -> None:
-    for script in map(SCRIPTS.load, SCRIPTS.names()):
-        names = re.findall(r"^local (?:function )?(\w+)", script.text, re.MULTILINE)
+    for library, name in ALL_SCRIPTS:
+        sources = "".join(map(library.source, ("prelude", *library.files_of(name))))
+        names = re.findall(r"^local (?:function )?(\w+)", sources, re.MULTILINE)
 
-        assert len(names) == len(set(names)), script.name
+        assert len(names) == len(set(names)), name
 
 
 def test_a_script_with_an_unknown_key_is_refused(tmp_path: Path) -> None:

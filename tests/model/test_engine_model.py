@@ -3,13 +3,11 @@
 After every call the answer and every key must be as the model has them. LEASEFORGE_TEST_SEED repeats a run.
 """
 
-import hashlib
 import os
 import random
 import re
 from collections.abc import Iterator
-from dataclasses import replace
-from functools import cache
+from importlib.resources import files
 
 import pytest
 from hypothesis import HealthCheck, seed, settings
@@ -18,7 +16,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_sta
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model import limits
 from leaseforge.store import call
-from leaseforge.store.scripts import SCRIPTS, Script
+from leaseforge.store.scripts import SCRIPTS, ScriptLibrary
 from leaseforge.store.sync_store import connect_sync
 from tests.model.actions import ACTIONS, FIRST, Action, Ending, Enqueue, Exchange, Order, PassTime, Purge, Sweep, Switch
 from tests.model.clockwork import GRID_MS, Clockwork, LostStep
@@ -53,14 +51,11 @@ def without_early_drops(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
     tests/engine/test_memory_short.py covers it.
     """
-    load = SCRIPTS.load
-
-    @cache
-    def load_changed(name: str) -> Script:
-        text = re.sub(r"(_ABOVE = )0\.\d+", r"\1math.huge", load(name).text)
-        return replace(load(name), text=text, sha=hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest())
-
-    monkeypatch.setattr(SCRIPTS, "load", load_changed)
+    memory, shares = re.subn(r"(_ABOVE = )0\.\d+", r"\1math.huge", SCRIPTS.source("memory"))
+    assert shares
+    changed = ScriptLibrary(files("leaseforge"))
+    monkeypatch.setattr(changed, "source", lambda name: memory if name == "memory" else SCRIPTS.source(name))
+    monkeypatch.setattr(SCRIPTS, "load", changed.load)
     call._load_for_queue.cache_clear()
     yield
     call._load_for_queue.cache_clear()

@@ -10,7 +10,7 @@ local function session_list(K, A)
   local reply = {}
   local known = redis.call('HMGET', K.account, 'epoch', 'disabled', 'ends_at')
   for _, digest in ipairs(redis.call('ZREVRANGE', K.sessions, 0, -1)) do
-    local session = redis.call('HMGET', string.sub(KEYS[1], 1, -6) .. 'session:' .. digest, 'epoch', 'created_at', 'seen_at',
+    local session = redis.call('HMGET', PREFIX .. 'session:' .. digest, 'epoch', 'created_at', 'seen_at',
       'address', 'agent')
     if session[1] and session[1] == known[1] and not is_blocked(known[2], known[3]) then
       reply[#reply + 1] = digest

@@ -9,7 +9,7 @@
 local function api_token_names(K, A)
   local reply = redis.call('HGETALL', K.services)
   for i = 1, #reply, 2 do
-    local token = redis.call('HMGET', string.sub(KEYS[1], 1, -6) .. 'token:' .. reply[i + 1], 'replaces', 'last_used_at')
+    local token = redis.call('HMGET', PREFIX .. 'token:' .. reply[i + 1], 'replaces', 'last_used_at')
     if token[1] and not token[2] then
       reply[#reply + 1] = reply[i]
       reply[#reply + 1] = token[1]

@@ -7,7 +7,7 @@
 -- everywhere after the token was created.
 local function read_creator(kind, owner, created_at, login_within, service_login_within)
   -- KEYS cannot list the account, because only the token names it. All lf-auth keys share one slot.
-  local account = redis.call('HMGET', string.sub(KEYS[1], 1, -6) .. 'account:' .. (owner or ''), 'epoch', 'disabled',
+  local account = redis.call('HMGET', PREFIX .. 'account:' .. (owner or ''), 'epoch', 'disabled',
     'ends_at', 'created_at', 'logged_out_at', 'roles', 'last_login_at', 'origin', 'generation')
   local created = tonumber(created_at) or 0
   local is_revoked = created < (tonumber(account[4]) or 0) or created <= (tonumber(account[5]) or 0)
@@ -45,7 +45,7 @@ end
 -- True if this account created the token. Deleting an account deletes its list, so a new account with the same name
 -- does not own the old tokens.
 local function is_owned(id, owner)
-  return redis.call('ZSCORE', string.sub(KEYS[1], 1, -6) .. 'tokens:' .. owner, id) ~= false
+  return redis.call('ZSCORE', PREFIX .. 'tokens:' .. owner, id) ~= false
 end
 
 -- Jobs belong to the name of a service token, so the name is remembered after the token has ended.
@@ -57,7 +57,7 @@ end
 local function store_last_service_end(service_ends, tokens, name)
   local latest = 0
   for _, id in ipairs(redis.call('ZREVRANGE', tokens, 0, -1)) do
-    local token = redis.call('HMGET', string.sub(KEYS[1], 1, -6) .. 'token:' .. id, 'kind', 'name', 'owner', 'expires_at')
+    local token = redis.call('HMGET', PREFIX .. 'token:' .. id, 'kind', 'name', 'owner', 'expires_at')
     if token[1] == 'service' and token[2] == name then
       local expires_at = tonumber(token[4]) or 0
       local ends_at = expires_at > 0 and expires_at or math.huge
@@ -72,7 +72,7 @@ end
 -- Returns the id of the newest service token with this name. `services` is not enough: a replacement can expire first.
 local function find_service_token(tokens, name)
   for _, id in ipairs(redis.call('ZREVRANGE', tokens, 0, -1)) do
-    local token = redis.call('HMGET', string.sub(KEYS[1], 1, -6) .. 'token:' .. id, 'kind', 'name')
+    local token = redis.call('HMGET', PREFIX .. 'token:' .. id, 'kind', 'name')
     if token[1] == 'service' and token[2] == name then
       return id
     end

@@ -11,9 +11,10 @@
 local SOON_MS = 5000
 -- With a check every 2 s, the next sweep comes within 30 s.
 local SWEEP_AFTER_MS = 28000
+local BUCKET_MS = 10000
 
 local function check_idle(K, A)
-  local prefix, bucket = string.sub(K.meta, 1, -#'meta' - 1), math.floor(NOW / 10000)
+  local prefix, bucket = string.sub(K.meta, 1, -#'meta' - 1), math.floor(NOW / BUCKET_MS)
   local rolled, paused, paused_keys, full_sweep_at = unpack(
     redis.call('HMGET', K.meta, 'rolled', 'paused', 'paused_keys', 'full_sweep_at'))
   if paused or paused_keys or (tonumber(rolled) or 0) <= bucket - 3 then

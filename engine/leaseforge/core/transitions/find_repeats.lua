@@ -13,7 +13,7 @@ local function find_repeats(K, A)
       local hashes = cmsgpack.unpack(A.idempotency[i])
       hashes.idem = hashes.idem_mark and choose_idem(hashes) or hashes.idem
       local used = redis.call('GET', PREFIX .. 'idem:' .. hashes.idem)
-      is_known = used and is_repeat(hashes, string.sub(used, 1, 64), {})
+      is_known = used and is_repeat(hashes, string.sub(used, 1, HASH_LENGTH), {})
     end
     reply[#reply + 1] = is_known and 1 or 0
   end

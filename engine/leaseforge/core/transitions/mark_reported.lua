@@ -8,6 +8,9 @@
 -- returns ok
 -- flags allow-oom
 -- uses queue
+
+local REPORT_INTERVAL_MS = 30000
+
 local function mark_reported(K, A)
   for i = 1, #A.batch do
     local name, key, answer = A.batch[i], batch_key(A.batch[i]), A.answer[i]
@@ -15,7 +18,7 @@ local function mark_reported(K, A)
     if answer == 'failed' or rev ~= tonumber(A.rev[i]) then
       redis.call('ZADD', K.reports, 'XX', NOW_TEXT, name)
     elseif answer == 'waiting' then
-      redis.call('ZADD', K.reports, 'XX', text(NOW + 30000), name)
+      redis.call('ZADD', K.reports, 'XX', text(NOW + REPORT_INTERVAL_MS), name)
     else
       redis.call('ZREM', K.reports, name)
       redis.call('PEXPIRE', key, text(KEEP_BATCH_MS))

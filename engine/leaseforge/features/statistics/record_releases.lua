@@ -4,10 +4,13 @@
 -- ARGV[1...] release text | started_at int
 -- returns the number of stored releases
 -- flags allow-oom
+
+local MAX_RELEASES = 500
+
 local function record_releases(K, A)
   for i = 1, #A.release do
     redis.call('ZADD', K.releases, 'LT', A.started_at[i], A.release[i])
   end
-  redis.call('ZREMRANGEBYRANK', K.releases, 0, -501)
+  redis.call('ZREMRANGEBYRANK', K.releases, 0, -MAX_RELEASES - 1)
   return redis.call('ZCARD', K.releases)
 end

@@ -18,6 +18,8 @@ local function deployed_at(K, release)
   return tonumber(redis.call('ZSCORE', K.releases, release)) or 0
 end
 
+local MAX_ROLLBACKS = 100
+
 local function record_rollbacks(K, A)
   for i = 1, #A.queue do
     local previous = redis.call('HGET', K.deployed, A.queue[i])
@@ -29,6 +31,6 @@ local function record_rollbacks(K, A)
       redis.call('HSET', K.deployed, A.queue[i], A.release[i])
     end
   end
-  redis.call('ZREMRANGEBYRANK', K.rollbacks, 0, -101)
+  redis.call('ZREMRANGEBYRANK', K.rollbacks, 0, -MAX_ROLLBACKS - 1)
   return redis.call('ZCARD', K.rollbacks)
 end

@@ -15,12 +15,14 @@ local STEPS = { { 300, 93600000 }, { 3600, 691200000 }, { 86400, 7776000000 } }
 
 -- This many buckets of 10 s are kept.
 local KEPT_BUCKETS = 720
+local BUCKET_MS = 10000
+local BUCKETS_PER_CALL = 60
 
 -- Returns the first bucket that is not added yet. After the clock was set back, that is the `open` one. The buckets
 -- from there on are emptied, or their old counts would be added twice.
 local function first_to_add(K, open)
   local rolled = int_or_zero(redis.call('HGET', K.meta, 'rolled'))
-  if stored_time(rolled * 10000, 10000) then
+  if stored_time(rolled * BUCKET_MS, BUCKET_MS) then
     return math.max(rolled, open - KEPT_BUCKETS)
   end
   for bucket = math.max(open, rolled - KEPT_BUCKETS), rolled - 1 do
@@ -31,9 +33,9 @@ local function first_to_add(K, open)
 end
 
 local function roll_up(K, A)
-  local open = math.floor(NOW / 10000)
+  local open = math.floor(NOW / BUCKET_MS)
   local first = first_to_add(K, open)
-  local last = math.min(open, first + 60)
+  local last = math.min(open, first + BUCKETS_PER_CALL)
   if last <= first then
     return 0
   end

@@ -37,7 +37,8 @@ local function find_duplicate(id, job_type, payload, extra, seen_in_call)
   local used = extra.idem
     and (seen_in_call['idem:' .. extra.idem] or redis.call('GET', PREFIX .. 'idem:' .. extra.idem))
   if used then
-    return is_repeat(extra, string.sub(used, 1, 64), seen_in_call) and 'duplicate' or 'refused', string.sub(used, 66)
+    return is_repeat(extra, string.sub(used, 1, HASH_LENGTH), seen_in_call) and 'duplicate' or 'refused',
+      string.sub(used, HASH_LENGTH + 2)
   end
   local earlier = (extra.debounce_for or extra.shared_id) and find_request(id, seen_in_call)
   if earlier then

@@ -3,7 +3,7 @@
 
 -- Returns whether an older job of the key must start before `entry`, because that job has taken a new turn.
 local function is_behind_returned(K, keys, entry, job)
-  local key, place = job.key, int_or_zero(string.sub(entry, 1, 16))
+  local key, place = job.key, int_or_zero(string.sub(entry, 1, SEQ_DIGITS))
   keys.last_turn = keys.last_turn or last_new_turn()
   if unlist_returned(key, entry_id(entry), job.held_seq) or (place <= keys.last_turn and has_returned(K, key)) then
     keys.returned[key] = true
@@ -16,7 +16,7 @@ local function is_behind_returned(K, keys, entry, job)
   for _, set in ipairs({ returned_key(key), PREFIX .. 'held:' .. key }) do
     local first, first_score = unpack(ignore_damage(redis.pcall('ZRANGE', set, 0, 0, 'WITHSCORES')))
     first_score = tonumber(first_score or '') or math.huge
-    if first_score < score or (first_score == score and int_or_zero(string.sub(first, 1, 16)) < seq) then
+    if first_score < score or (first_score == score and int_or_zero(string.sub(first, 1, SEQ_DIGITS)) < seq) then
       return true
     end
   end

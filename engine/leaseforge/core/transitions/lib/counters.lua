@@ -11,16 +11,19 @@ local function count(name, n)
   totals[name] = (totals[name] or 0) + (n or 1)
 end
 
--- Statistics count 100 job types by name and all others as `other`. `types` holds when each was last seen, updated once
--- an hour. When it is full, a new type replaces the one that was not seen for longest, if that was a day or more.
+-- Statistics count some job types by name and all others as `other`. `types` holds when each was last seen.
+-- When it is full, a new type replaces the one that was not seen for longest, but only after KEEP_TYPE_MS.
+local MAX_TYPES = 100
+local TYPE_SEEN_INTERVAL_MS = 3600000
+local KEEP_TYPE_MS = 86400000
 local known_types = {}
 local types_are_full = false
 
 local function make_place_for_type(K)
-  if types_are_full or redis.call('HLEN', K.types) < 100 then
+  if types_are_full or redis.call('HLEN', K.types) < MAX_TYPES then
     return not types_are_full
   end
-  local seen, oldest, oldest_at = redis.call('HGETALL', K.types), nil, NOW - 86400000
+  local seen, oldest, oldest_at = redis.call('HGETALL', K.types), nil, NOW - KEEP_TYPE_MS
   for i = 1, #seen, 2 do
     local at = int_or_zero(seen[i + 1])
     if at <= oldest_at then
@@ -41,7 +44,7 @@ local function known_type(K, name)
       return 'other'
     end
     local is_known = seen_at or make_place_for_type(K)
-    if is_known and NOW - int_or_zero(seen_at) >= 3600000 then
+    if is_known and NOW - int_or_zero(seen_at) >= TYPE_SEEN_INTERVAL_MS then
       redis.call('HSET', K.types, name, text(NOW))
     end
     known_types[name] = is_known and name or 'other'
@@ -65,16 +68,19 @@ local function add_start(starts, job_type, time)
   end
 end
 
+local LAST_CLASS = 127
+local SHORT_WAIT_MS = 1024
+
 -- Counts the durations from `times` until now by class, and returns their number. Class c ends at 2^(c/4) ms. The
 -- last has no end. Waits under 1,024 ms take fewer fields: their class c, at most 10, ends at 2^c ms.
 -- `mark` stands before the class.
 local function count_durations(K, kind, job_type, times, mark)
-  local classes, total, last = {}, 0, 127
+  local classes, total = {}, 0
   for time, n in pairs(times) do
     local ms, class = NOW - (tonumber(time) or NOW), 0
     if ms >= 1 then
-      local _, exponent = math.frexp((kind == 'run' or ms >= 1024) and ms * ms * ms * ms or ms)
-      class = exponent < last and exponent or last
+      local _, exponent = math.frexp((kind == 'run' or ms >= SHORT_WAIT_MS) and ms * ms * ms * ms or ms)
+      class = exponent < LAST_CLASS and exponent or LAST_CLASS
     end
     classes[class], total = (classes[class] or 0) + n, total + n
   end
@@ -84,11 +90,13 @@ local function count_durations(K, kind, job_type, times, mark)
   return total
 end
 
+-- The time without its last four digits is the number of the current 10 s bucket.
 local BUCKET = PREFIX .. 'stats:10:' .. string.sub(NOW_TEXT, 1, -5)
+local KEEP_BUCKET_MS = '7200000'
 
 local function add_to_bucket(name, n)
   if ignore_damage(redis.pcall('HINCRBY', BUCKET, name, text(n))) == n then
-    redis.call('PEXPIRE', BUCKET, '7200000')
+    redis.call('PEXPIRE', BUCKET, KEEP_BUCKET_MS)
   end
 end
 

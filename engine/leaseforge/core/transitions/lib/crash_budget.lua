@@ -18,6 +18,9 @@ local function defer_job(job, fields, reason)
   undo_attempt(job, fields)
 end
 
+local MAX_CRASHED_JOBS = 100
+local KEEP_CRASHED_MS = 3600000
+
 -- Counts one crash of a running job and changes its state, with `fields`. More than `limit` crashes make the job dead as
 -- poison. `pause` is the backoff in ms; nil returns the job to its old place in `ready` at once.
 local function charge_crash(K, job, limit, pause, fields)
@@ -39,7 +42,7 @@ local function charge_crash(K, job, limit, pause, fields)
     -- One crash can hit any job of a worker. The second opens an incident, and each further one keeps it open.
     local key = PREFIX .. 'crashed'
     ignore_damage(redis.pcall('LPUSH', key, job.id))
-    ignore_damage(redis.pcall('LTRIM', key, 0, 99))
-    redis.call('PEXPIRE', key, 3600000)
+    ignore_damage(redis.pcall('LTRIM', key, 0, MAX_CRASHED_JOBS - 1))
+    redis.call('PEXPIRE', key, KEEP_CRASHED_MS)
   end
 end

@@ -1,10 +1,11 @@
 -- Deleted jobs stay in `deleted` for a day, so that restore.lua can bring them back.
 -- uses memory, error_messages
 local KEEP_DELETED_MS = 86400000
+local HIGH_MEMORY_SHARE = 0.8
 
--- Returns whether this server uses more than 80 % of `maxmemory`. Deleting must then free memory at once.
+-- Returns whether this server uses most of `maxmemory`. Deleting must then free memory at once.
 local function is_memory_high()
-  return memory_above(0.8) ~= nil
+  return memory_above(HIGH_MEMORY_SHARE) ~= nil
 end
 
 -- Moves a job to `deleted`, or erases it. Returns whether it can be restored.

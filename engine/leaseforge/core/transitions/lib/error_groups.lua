@@ -9,11 +9,14 @@ local MESSAGE_SOURCES = PREFIX .. 'error:jobs'
 -- group that was not seen for longest, if that was a day or more and the group has no dead jobs.
 local full_prefixes = {}
 
+-- A group keeps its place for at least this long after its last error.
+local KEEP_GROUP_MS = 86400000
+
 local function make_place_for_group(K, prefix, limit)
   if full_prefixes[prefix] or redis.call('HLEN', K.groups) < limit then
     return not full_prefixes[prefix]
   end
-  local seen, found, oldest, oldest_at = redis.call('HGETALL', K.groups), 0, nil, NOW - 86400000
+  local seen, found, oldest, oldest_at = redis.call('HGETALL', K.groups), 0, nil, NOW - KEEP_GROUP_MS
   for i = 1, #seen, 2 do
     if string.sub(seen[i], 1, #prefix) == prefix then
       found = found + 1
@@ -32,20 +35,26 @@ local function make_place_for_group(K, prefix, limit)
   return not full_prefixes[prefix]
 end
 
--- Returns the key under which an error is counted. One origin (see fingerprints.py) has 20 groups and a queue 1,000.
--- Further errors go to `<origin>-other` and `other`.
+local ORIGIN_LENGTH = 8
+local MAX_ORIGIN_GROUPS = 20
+local MAX_GROUPS = 1000
+
+-- Returns the key under which an error is counted. A group's name starts with its origin: see fingerprints.py.
+-- Errors above the limits go to `<origin>-other` and `other`.
 local function group_within_limits(K, group)
   if ignore_damage(redis.pcall('HEXISTS', K.groups, group)) ~= 0 then
     return group
   end
-  local origin = string.match(group, '^%x+$') and string.sub(group, 1, 8)
-  if origin and not make_place_for_group(K, origin, 20) then
+  local origin = string.match(group, '^%x+$') and string.sub(group, 1, ORIGIN_LENGTH)
+  if origin and not make_place_for_group(K, origin, MAX_ORIGIN_GROUPS) then
     return group_within_limits(K, origin .. '-other')
   end
-  return make_place_for_group(K, '', 1000) and group or 'other'
+  return make_place_for_group(K, '', MAX_GROUPS) and group or 'other'
 end
 
--- Adds a release to a list separated by spaces. The first release and the latest nine stay.
+local MAX_RELEASES = 10
+
+-- Adds a release to a list separated by spaces. The first release and the latest ones stay.
 local function with_release(releases, release)
   local names = {}
   for name in string.gmatch(releases, '%S+') do
@@ -55,23 +64,26 @@ local function with_release(releases, release)
     names[#names + 1] = name
   end
   names[#names + 1] = release
-  if #names > 10 then
+  if #names > MAX_RELEASES then
     table.remove(names, 2)
   end
   return table.concat(names, ' ')
 end
 
+local HOUR_MS = 3600000
+local KEPT_HOURS = 48
+
 -- Marks the group of an error as seen now, and returns its name, its key and its counts.
 local function open_group(K, fingerprint, release)
   local group = group_within_limits(K, fingerprint)
-  local key, hour = PREFIX .. 'error:' .. group, math.floor(NOW / 3600000)
+  local key, hour = PREFIX .. 'error:' .. group, math.floor(NOW / HOUR_MS)
   local hour_field = 'hour:' .. text(hour)
   local before = ignore_damage(redis.pcall('HMGET', key, 'first', 'total', 'releases', hour_field))
   if before.err then
     redis.call('UNLINK', key)
   elseif not before[4] then
     for _, field in ipairs(redis.call('HKEYS', key)) do
-      if tonumber(string.match(field, '^hour:(%d+)$') or hour) <= hour - 48 then
+      if tonumber(string.match(field, '^hour:(%d+)$') or hour) <= hour - KEPT_HOURS then
         redis.call('HDEL', key, field)
       end
     end

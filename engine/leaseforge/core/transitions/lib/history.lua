@@ -13,7 +13,10 @@ local function trace_transition(kind, id, traceparent, attempts)
   end
 end
 
--- Adds the attempt of a running job to its history, and keeps the last 20. Call it before the job loses its token.
+local MAX_ATTEMPTS_KEPT = 20
+local MAX_LOG_LINES = 200
+
+-- Adds the attempt of a running job to its history, and keeps the last ones. Call it before the job loses its token.
 -- `entry` has the outcome `o`, and may have the kind, message and traceback of an error: `k`, `m`, `t`.
 -- `p` is the step that raised it. `b` tells the runs between manual retries apart.
 -- A history of the wrong type is replaced.
@@ -26,8 +29,8 @@ local function add_to_history(job, entry)
   if type(pushed) == 'table' and pushed.err then
     redis.call('UNLINK', key)
     redis.call('RPUSH', key, cmsgpack.pack(entry))
-  elseif pushed > 20 then
-    redis.call('LTRIM', key, -20, -1)
+  elseif pushed > MAX_ATTEMPTS_KEPT then
+    redis.call('LTRIM', key, -MAX_ATTEMPTS_KEPT, -1)
   end
 end
 
@@ -35,7 +38,7 @@ end
 local function add_note(id, note)
   local key = record_key(id) .. ':log'
   ignore_damage(redis.pcall('RPUSH', key, cmsgpack.pack({ 0, NOW, '', note })))
-  ignore_damage(redis.pcall('LTRIM', key, -200, -1))
+  ignore_damage(redis.pcall('LTRIM', key, -MAX_LOG_LINES, -1))
 end
 
 -- Counts a follow-up that its queue refused for good, and notes it in the log of the parent job.

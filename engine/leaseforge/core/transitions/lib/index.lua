@@ -70,6 +70,9 @@ local function write_index(name, ...)
   ignore_damage(redis.pcall('ZADD', PREFIX .. 'index:' .. name, ...))
 end
 
+-- `unpack` takes at most 8,000 values.
+local VALUES_PER_WRITE = 4000
+
 local function flush_index()
   -- The two lists are reused, because a new table costs time.
   local added, removed = {}, {}
@@ -82,9 +85,8 @@ local function flush_index()
         removed[r + 1], r = id, r + 1
       end
     end
-    -- `unpack` takes at most 8,000 values.
-    for first = 1, a, 4000 do
-      write_index(name, unpack(added, first, math.min(a, first + 3999)))
+    for first = 1, a, VALUES_PER_WRITE do
+      write_index(name, unpack(added, first, math.min(a, first + (VALUES_PER_WRITE - 1))))
     end
     if r > 0 then
       ignore_damage(redis.pcall('ZREM', PREFIX .. 'index:' .. name, unpack(removed, 1, r)))

@@ -48,9 +48,11 @@ local function leave_line(id, key)
   ignore_damage(redis.pcall('ZREM', line_key(key), id))
 end
 
--- Returns the first job of the line or nil. It removes up to 100 ended jobs from the front, and then returns false.
+local MAX_ENDED_IN_LINE = 100
+
+-- Returns the first job of the line or nil. It removes ended jobs from the front, and returns false at its limit.
 local function first_in_line(key)
-  for _ = 1, 100 do
+  for _ = 1, MAX_ENDED_IN_LINE do
     local id = peek_line(key)
     -- A job whose record was destroyed may run until its lease ends, and cannot free its slot.
     if not id or is_live(id) or redis.call('ZSCORE', PREFIX .. 'running', id) then

@@ -22,3 +22,6 @@ local function stored_time(value, longest_wait_ms)
   local time = tonumber(value or '')
   return time and time <= NOW + (longest_wait_ms or 0) and time or nil
 end
+
+-- The start of the names of all keys in this slot: the first key without its last word, `guard`.
+local PREFIX = string.sub(KEYS[1], 1, -6)

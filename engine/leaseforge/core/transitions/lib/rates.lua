@@ -28,10 +28,12 @@ local function wait_for_token(bucket, rate)
   return math.max(0, math.ceil((1 - bucket) * 1000 / rate))
 end
 
+local DEBT_WAIT_MS = 1000
+
 -- Returns whether a queue is in debt: a job's cost has emptied the bucket, and the next one waits a second or more.
 -- A stored debt can be a negative bucket without the job that caused it.
 local function is_in_debt(bucket, rate)
-  return (bucket < 0 or read_debt(read_meta())[1] ~= nil) and wait_for_token(bucket, rate) >= 1000
+  return (bucket < 0 or read_debt(read_meta())[1] ~= nil) and wait_for_token(bucket, rate) >= DEBT_WAIT_MS
 end
 
 -- Returns the ms from the start of a job to the next start of its key. `interval` is the time for one unit.
@@ -75,9 +77,12 @@ local function next_start(meta, key)
   return last and math.max(last + gap, NOW - CATCH_UP_MS) or NOW, interval, stored ~= false
 end
 
+-- The last start of a key is kept for this long after the next one is allowed.
+local KEEP_START_MS = 1000
+
 -- Stores the `last` start of a key and its `cost`. `rate` also has `interval` and `had_cost` from `next_start`.
 local function save_start(meta, key, rate)
-  local name, ttl = PREFIX .. 'rate:' .. key, text(gap_after(rate.interval, rate.cost) + 1000)
+  local name, ttl = PREFIX .. 'rate:' .. key, text(gap_after(rate.interval, rate.cost) + KEEP_START_MS)
   redis.call('SET', name, string.format('%.3f', rate.last), 'PX', ttl)
   if rate.cost then
     redis.call('SET', name .. '\ncost', rate.cost .. ' ' .. (meta.key_rate_at or ''), 'PX', ttl)

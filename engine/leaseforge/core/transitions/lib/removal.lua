@@ -6,7 +6,7 @@
 local SEARCH_BYTES = 262144
 
 -- Returns how many bytes a queue may keep of one kind of details in one state, or of completed jobs, while Redis is
--- short of memory. `extra_bytes` count as used.
+-- short of memory: a tenth of the free memory, and at least a thousandth of the limit. `extra_bytes` count as used.
 local function allowance(extra_bytes)
   return math.max((read_memory().limit - memory.used - (extra_bytes or 0)) / 10, memory.limit / 1000)
 end
@@ -24,13 +24,15 @@ local function drop_details_before_unlisting(K, id)
   return stored_bytes
 end
 
+local MAX_EXPIRED_JOBS = 1000
+
 -- Removes expired jobs from an index of kept jobs, and lets the index expire with its last job.
 local function expire_kept_index(key)
   local last_end = ignore_damage(redis.pcall('ZRANGE', key, -1, -1, 'WITHSCORES'))[2]
   if not last_end then
     return
   end
-  local expired = redis.call('ZRANGE', key, '-inf', '(' .. NOW_TEXT, 'BYSCORE', 'LIMIT', 0, 1000)
+  local expired = redis.call('ZRANGE', key, '-inf', '(' .. NOW_TEXT, 'BYSCORE', 'LIMIT', 0, MAX_EXPIRED_JOBS)
   if expired[1] then
     redis.call('ZREM', key, unpack(expired))
   end

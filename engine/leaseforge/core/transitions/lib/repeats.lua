@@ -16,11 +16,14 @@ local function is_repeat(extra, first_hash, seen_in_call)
     or (seen_in_call[name] or redis.pcall('GET', PREFIX .. name)) == sorted
 end
 
+-- An idempotency key holds the hash of its request, one character as a mark, and the id of its job.
+local HASH_LENGTH = 64
+
 -- Keeps the keys of lists and of single jobs apart. The first to use a digest leaves its mark between hash and id, and
 -- the other kind gets a second name. An entry with a space in place of the mark fits both kinds.
 local function choose_idem(extra)
   local second = extra.idem .. extra.idem_mark
-  local mark = string.sub(redis.call('GET', PREFIX .. 'idem:' .. extra.idem) or '', 65, 65)
+  local mark = string.sub(redis.call('GET', PREFIX .. 'idem:' .. extra.idem) or '', HASH_LENGTH + 1, HASH_LENGTH + 1)
   local is_of_other_kind = mark ~= '' and mark ~= ' ' and mark ~= extra.idem_mark
   return (is_of_other_kind or redis.call('EXISTS', PREFIX .. 'idem:' .. second) == 1) and second or extra.idem
 end

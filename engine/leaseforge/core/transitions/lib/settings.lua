@@ -27,13 +27,16 @@ local function note_steps_in_queue()
   note_in_queue('steps')
 end
 
+-- Without a burst, the bucket holds the tokens of a tenth of a second.
+local DEFAULT_BURSTS_PER_S = 10
+
 -- Returns the tokens in the bucket of a queue, its rate per second and its burst, or nil without a rate.
 local function read_bucket(limits)
   local rate = limits.rate and tonumber(limits.rate)
   if not rate then
     return nil
   end
-  local burst = tonumber(limits.burst or '') or math.max(1, rate / 10)
+  local burst = tonumber(limits.burst or '') or math.max(1, rate / DEFAULT_BURSTS_PER_S)
   local since = NOW - (stored_time(limits.tokens_at) or 0)
   return math.min(burst, (tonumber(limits.tokens or '') or burst) + since * rate / 1000), rate, burst
 end

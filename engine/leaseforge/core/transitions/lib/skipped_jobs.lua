@@ -27,11 +27,13 @@ local function read_ready_job(selection, entry)
   end
 end
 
--- Adds the next 50 entries of `ready`, to replace held and expired jobs.
+local FURTHER_ENTRIES = 50
+
+-- Adds the next entries of `ready`, to replace held and expired jobs.
 local function read_further_entries(K, entries)
   local used = #entries
   if used < CLAIM_ENTRIES then
-    for i, entry in ipairs(redis.call('ZRANGE', K.ready, used, used + 49)) do
+    for i, entry in ipairs(redis.call('ZRANGE', K.ready, used, used + (FURTHER_ENTRIES - 1))) do
       entries[used + i] = entry
     end
   end

@@ -8,17 +8,20 @@
 -- priority -> place of the turn that workers are claiming
 local current_turns
 
+local MAX_TURN_PRIORITIES = 10000
+local KEEP_TURNS_MS = 86400000
+
 -- Returns the turn that workers are claiming at one priority, and stores it. Without ready jobs it is `last_seq`.
 local function current_turn(K, score, last_seq)
   current_turns = current_turns or {}
   if not current_turns[score] then
     local turns, first = PREFIX .. 'turns', redis.call('ZRANGE', K.ready, score, score, 'BYSCORE', 'LIMIT', 0, 1)[1]
     -- The turn never goes back when a job returns to its old place. A new flood would then pass all other keys.
-    current_turns[score] = math.max(first and int_or_zero(string.sub(first, 1, 16)) or last_seq,
+    current_turns[score] = math.max(first and int_or_zero(string.sub(first, 1, SEQ_DIGITS)) or last_seq,
       int_or_zero(redis.pcall('ZSCORE', turns, score)))
-    ignore_damage(redis.pcall('ZREMRANGEBYRANK', turns, 0, -10001))
+    ignore_damage(redis.pcall('ZREMRANGEBYRANK', turns, 0, -MAX_TURN_PRIORITIES - 1))
     ignore_damage(redis.pcall('ZADD', turns, text(current_turns[score]), score))
-    redis.call('PEXPIRE', turns, 86400000)
+    redis.call('PEXPIRE', turns, KEEP_TURNS_MS)
   end
   return current_turns[score]
 end
@@ -29,7 +32,7 @@ local function take_turn(K, meta, id, seq, priority, key)
   if key and meta.keyed_at ~= NOW_TEXT then
     meta.keyed_at, meta.turns_from = NOW_TEXT, meta.turns_from or text(seq - 1)
     redis.call('HSET', K.meta, 'keyed_at', NOW_TEXT, 'turns_from', meta.turns_from)
-  elseif meta.turns_from and NOW - int_or_zero(meta.keyed_at) > 86400000 then
+  elseif meta.turns_from and NOW - int_or_zero(meta.keyed_at) > KEEP_TURNS_MS then
     meta.turns_from = nil
     redis.call('HDEL', K.meta, 'keyed_at', 'turns_from')
   end
@@ -88,9 +91,11 @@ local function unlist_returned(key, id, held_seq)
   return held_seq and redis.pcall('ZREM', returned_key(key), ready_member(held_seq, id)) == 1
 end
 
+local MAX_STALE_ENTRIES = 100
+
 -- Returns whether returned jobs of a key wait in `ready`. It removes the entries of jobs that have left.
 local function has_returned(K, key)
-  for _ = 1, 100 do
+  for _ = 1, MAX_STALE_ENTRIES do
     local entry, score = unpack(ignore_damage(redis.pcall('ZRANGE', returned_key(key), 0, 0, 'WITHSCORES')))
     if not entry then
       return false

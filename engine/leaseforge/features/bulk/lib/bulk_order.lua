@@ -65,10 +65,12 @@ local function sort_key_of(job, action)
   return group and string.format('%.8s%016d', group, place)
 end
 
+local LISTED_PER_CALL = 500
+
 -- Moves the next jobs from `sorted` to the list: the first phases to its front, all others to its end.
 local function list_sorted_jobs(K)
   local front, back, sizes = {}, {}, {}
-  for _, member in ipairs(redis.call('ZRANGE', K.sorted, 0, 499)) do
+  for _, member in ipairs(redis.call('ZRANGE', K.sorted, 0, LISTED_PER_CALL - 1)) do
     local group = string.sub(member, 1, #LAST)
     local part, phase = FIRST_PHASES[group] and front or back, FIRST_PHASES[group] or group == LAST and 'last'
     part[#part + 1] = string.sub(member, SORT_KEY_LENGTH + 1)
@@ -87,5 +89,5 @@ local function list_sorted_jobs(K)
   if back[1] then
     redis.call('RPUSH', K.chosen, unpack(back))
   end
-  redis.call('ZREMRANGEBYRANK', K.sorted, 0, 499)
+  redis.call('ZREMRANGEBYRANK', K.sorted, 0, LISTED_PER_CALL - 1)
 end

@@ -4,10 +4,13 @@
 -- returns the number of groups; 0 when none is left
 -- flags allow-oom
 -- uses records
+
+local MAX_GROUPS = 100
+
 local function convert_error_groups(K, A)
   local titles = PREFIX .. 'dead:groups'
   local groups = redis.call('HKEYS', titles)
-  local count = math.min(#groups, 100)
+  local count = math.min(#groups, MAX_GROUPS)
   for i = 1, count do
     local group = groups[i]
     local jobs = PREFIX .. 'dead:group:' .. group

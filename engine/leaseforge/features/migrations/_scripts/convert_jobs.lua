@@ -7,12 +7,17 @@
 -- flags allow-oom
 -- uses records
 local PAGE_SIZE = 500
+local OUTBOX_PAGE_SIZE = 20
+-- The defaults of layout 1.
+local DEFAULT_BACKOFF_BASE_MS = 1000
+local DEFAULT_BACKOFF_CAP_MS = 60000
 
--- Returns the converted options, or nil if they stay. 1 s and 60 s are the defaults of layout 1.
+-- Returns the converted options, or nil if they stay.
 local function without_fixed_backoff(json)
   local is_ok, options = pcall(cjson.decode, json or '{}')
   if is_ok and type(options) == 'table' and options.b == 'fixed' then
-    local delay = math.min(tonumber(options.bb) or 1000, tonumber(options.bc) or 60000)
+    local delay = math.min(tonumber(options.bb) or DEFAULT_BACKOFF_BASE_MS,
+      tonumber(options.bc) or DEFAULT_BACKOFF_CAP_MS)
     options.b, options.bb, options.bc = nil, delay, delay
     return cjson.encode(options)
   end
@@ -32,7 +37,7 @@ local function convert_follow_up(entry)
 end
 
 local function convert_outbox(cursor)
-  local next_cursor, entries = unpack(redis.call('HSCAN', PREFIX .. 'outbox', cursor, 'COUNT', 20))
+  local next_cursor, entries = unpack(redis.call('HSCAN', PREFIX .. 'outbox', cursor, 'COUNT', OUTBOX_PAGE_SIZE))
   for i = 1, #entries, 2 do
     local is_ok, entry = pcall(convert_follow_up, entries[i + 1])
     if is_ok and entry then

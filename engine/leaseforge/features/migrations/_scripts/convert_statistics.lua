@@ -11,6 +11,8 @@
 -- uses records
 local MAX_FIELDS = 2000
 local DAY_MS = 86400000
+local KEEP_DAY_MS = 90 * DAY_MS
+local KEEP_MARKER_MS = 9 * DAY_MS
 
 -- Class c held 2^(c-1) to 2^c ms. The new class 4c - 2 is in the middle of that range.
 local function convert_classes(key, fields)
@@ -40,7 +42,7 @@ local function add_to_day(hour, fields)
   for i = 1, #fields, 2 do
     ignore_damage(redis.pcall('HINCRBY', key, fields[i], fields[i + 1]))
   end
-  redis.call('PEXPIRE', key, text(90 * DAY_MS))
+  redis.call('PEXPIRE', key, text(KEEP_DAY_MS))
 end
 
 local function convert_statistics(K, A)
@@ -64,6 +66,6 @@ local function convert_statistics(K, A)
     bucket, read = bucket + 1, read + #fields / 2
   end
   redis.call('HSET', marker, A.step, bucket > newest and 'done' or text(bucket))
-  redis.call('PEXPIRE', marker, text(9 * DAY_MS))
+  redis.call('PEXPIRE', marker, text(KEEP_MARKER_MS))
   return { bucket > newest and 0 or 1, converted }
 end

@@ -9,8 +9,10 @@
 local FAMILIES = { accounts = true, admins = true, account = true, views = true, session = true, sessions = true,
   token = true, tokens = true, services = true, spent = true, attempts = true, audit = true, oidc = true, person = true }
 
+local PAGE_SIZE = 1000
+
 local function move_auth_keys(K, A)
-  local cursor, keys = unpack(redis.call('SCAN', A.cursor, 'MATCH', PREFIX .. '*', 'COUNT', 1000))
+  local cursor, keys = unpack(redis.call('SCAN', A.cursor, 'MATCH', PREFIX .. '*', 'COUNT', PAGE_SIZE))
   local moved = 0
   for _, key in ipairs(keys) do
     local name = string.sub(key, #PREFIX + 1)

@@ -65,10 +65,13 @@ local function lists_tag(json, tags)
   return false
 end
 
+-- A message is cut to ERROR_HEAD_BYTES of limits.py, or to a few bytes less if that would split a character.
+local SHORTEST_CUT_ERROR = 56
+
 -- The record holds the start of the last error. A longer message is read from the history.
 local function error_text(job)
   local message = job.error or ''
-  if #message >= 56 then
+  if #message >= SHORTEST_CUT_ERROR then
     local is_read, attempt = pcall(cmsgpack.unpack, redis.pcall('LINDEX', record_key(job.id) .. ':history', -1))
     if is_read and type(attempt) == 'table' and type(attempt.m) == 'string' then
       message = attempt.m .. '\n' .. message

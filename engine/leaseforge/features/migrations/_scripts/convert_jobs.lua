@@ -7,12 +7,17 @@
 -- flags allow-oom
 -- uses records
 local PAGE_SIZE = 500
+local OUTBOX_PAGE_SIZE = 20
+-- The defaults of layout 1.
+local DEFAULT_BACKOFF_BASE_MS = 1000
+local DEFAULT_BACKOFF_CAP_MS = 60000
 
--- Returns the converted options, or nil if they stay. 1 s and 60 s are the defaults of layout 1.
+-- Returns the converted options, or nil if they stay.
 local function without_fixed_backoff(json)
   local is_ok, options = pcall(cjson.decode, json or '{}')
   if is_ok and type(options) == 'table' and options.b == 'fixed' then
-    local delay = math.min(tonumber(options.bb) or 1000, tonumber(options.bc) or 60000)
+    local delay = math.min(tonumber(options.bb) or DEFAULT_BACKOFF_BASE_MS,
+      tonumber(options.bc) or DEFAULT_BACKOFF_CAP_MS)
     options.b, options.bb, options.bc = nil, delay, delay
     return cjson.encode(options)
   end
@@ -32,7 +37,7 @@ local function convert_follow_up(entry)
 end
 
 local function convert_outbox(cursor)
-  local next_cursor, entries = unpack(redis.call('HSCAN', PREFIX .. 'outbox', cursor, 'COUNT', 20))
+  local next_cursor, entries = unpack(redis.call('HSCAN', PREFIX .. 'outbox', cursor, 'COUNT', OUTBOX_PAGE_SIZE))
   for i = 1, #entries, 2 do
     local is_ok, entry = pcall(convert_follow_up, entries[i + 1])
     if is_ok and entry then
@@ -43,13 +48,13 @@ local function convert_outbox(cursor)
 end
 
 local function convert_jobs(K, A)
-  if A[1] == 'outbox' then
-    return convert_outbox(A[2])
+  if A.place == 'outbox' then
+    return convert_outbox(A.cursor)
   end
-  local first = tonumber(A[2])
-  local members = redis.call('ZRANGE', PREFIX .. A[1], first, first + PAGE_SIZE - 1)
+  local first = tonumber(A.cursor)
+  local members = redis.call('ZRANGE', PREFIX .. A.place, first, first + PAGE_SIZE - 1)
   for _, member in ipairs(members) do
-    local id = A[1] == 'ready' and entry_id(member) or member
+    local id = A.place == 'ready' and entry_id(member) or member
     local record = read_record(id, 'unique_key', 'options') or {}
     if record[2] then
       redis.call('HSET', record_key(id), 'holds', '1')

@@ -137,6 +137,7 @@ async def mistakes_with_arguments() -> None:
     charge.enqueue(Image(1))  # mistake: wrong payload type
     charge.enqueue()  # mistake: no payload
     trim.enqueue("many")  # mistake: wrong payload type
+    await trim.enqueue()  # mistake: it blocks
     task(max_atempts=3)  # mistake: misspelt option
 
 

@@ -1,11 +1,8 @@
-"""Advice for common mistakes: a typing error, a name from another queue, or `await` before a blocking call."""
+"""Advice for common mistakes: a typing error, or a name from another queue."""
 
 import difflib
-import dis
-import inspect
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from types import FrameType
 from typing import Any, NoReturn
 
 CELERY_OPTIONS: Mapping[str, str] = {
@@ -47,35 +44,11 @@ JOB_HANDLE_ATTRIBUTES: Mapping[str, str] = {
     "result": "use client.result(job)",
     "aresult": "use await client.result(job) with an AsyncClient",
 }
-_LOOKAHEAD_BYTES = 32
-"""Enough for a call, its inline caches and the next instruction."""
 
 
 def similar_name(name: str, known: Iterable[str]) -> str | None:
     """Returns the known name that the caller probably meant."""
     return next(iter(difflib.get_close_matches(name, known, n=1)), None)
-
-
-def refuse_await(method: FrameType) -> None:
-    """Raises TypeError if the caller is about to await the result of a blocking method, before that has any effect.
-
-    Reads the caller's next instruction. An `__await__` that raises would make the result an `Awaitable`, and frameworks
-    await those.
-    """
-    caller = method.f_back
-    if caller is None or not caller.f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR):
-        return
-    current, following = next_operations(caller)
-    # In `await save(*map(task.enqueue, items))`, the awaited call runs the method while it collects its arguments.
-    if following == "GET_AWAITABLE" and current != "CALL_FUNCTION_EX":
-        name = method.f_code.co_name
-        raise TypeError(f"{name}() blocks and cannot be awaited: use await a{name}(...)")
-
-
-def next_operations(frame: FrameType) -> tuple[str, str]:
-    """Returns the names of the instruction that a frame runs, and of the one that follows it."""
-    current, *rest = frame.f_code.co_code[frame.f_lasti : frame.f_lasti + _LOOKAHEAD_BYTES : 2]
-    return dis.opname[current], next((dis.opname[opcode] for opcode in rest if opcode != dis.opmap["CACHE"]), "")
 
 
 def explain_missing_attributes(cls: Any, advice: Mapping[str, str]) -> None:

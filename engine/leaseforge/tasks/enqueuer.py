@@ -6,7 +6,7 @@ from functools import cache
 from types import ModuleType
 
 from leaseforge.common.times import Seconds
-from leaseforge.model.hints import CELERY_RESULT_ATTRIBUTES, explain_missing_attributes, refuse_await
+from leaseforge.model.hints import CELERY_RESULT_ATTRIBUTES, explain_missing_attributes
 from leaseforge.model.job_request import JobRef, Out
 
 
@@ -38,7 +38,6 @@ class JobHandle(JobRef[Out]):
         Raises JobFailed if the job is dead or cancelled, and TimeoutError after `timeout`. A timeout cancels nothing.
         A job that waits for Django's commit is stored first.
         """
-        refuse_await(sys._getframe())
         result: Out = load_default().result(self, timeout)
         return result
 

@@ -5,13 +5,12 @@ import time
 import uuid
 from functools import partial
 
-from leaseforge.client.acknowledged import AcknowledgedJobs
 from leaseforge.client.plans import check_timeout
 from leaseforge.client.results import FIRST_PAUSE_S, LONGEST_PAUSE_S, retry_until
 from leaseforge.features.bulk import actions
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.jobs import JobState, Seconds
+from leaseforge.model.jobs import Seconds
 from leaseforge.model.query import parse_query
 from leaseforge.store.call import Pause, Plan
 
@@ -70,13 +69,10 @@ def read(operation: BulkOperation | str) -> Plan[BulkOperation]:
     return actions.get_operation(_id_of(operation))
 
 
-def run(operation: BulkOperation | str, acknowledged: AcknowledgedJobs) -> Plan[BulkOperation]:
+def run(operation: BulkOperation | str) -> Plan[BulkOperation]:
     """Runs an operation. Passes its reason on, so that the audit trail has it."""
     current = yield from read(operation)
-    order = current.order
-    if order.action is BulkAction.DELETE and set(order.states) - {JobState.COMPLETED, JobState.DEAD}:
-        acknowledged.forget_queues(*order.query.values("queue"))
-    return (yield from actions.run_operation(current.id, user=USER, reason=order.reason))
+    return (yield from actions.run_operation(current.id, user=USER, reason=current.order.reason))
 
 
 def pause(operation: BulkOperation | str) -> Plan[BulkOperation]:

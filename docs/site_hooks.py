@@ -1,4 +1,4 @@
-"""MkDocs hooks that rank pages in the search, and fail the build if a public name has no description."""
+"""MkDocs hooks that rank pages in the search, and fail the build if a public name is described wrongly or not at all."""
 
 import logging
 import re
@@ -32,7 +32,9 @@ def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
 
 
 def on_page_content(html: str, page: Page, **_: object) -> str:
-    """Warns of each member without a docstring. The strict build fails on a warning."""
+    """Warns of each member without a docstring, and of internal signatures. The strict build fails on a warning."""
+    if page.file.src_uri == "reference/python/client.md" and ">Plan<" in html:
+        log.warning("%s: a method returns a Plan; see docs/client_methods.py", page.file.src_uri)
     for member in html.split('<div class="doc doc-object ')[1:]:
         if EMPTY_DESCRIPTION.search(member) and (name := re.search(r'<h\d id="([^"]+)"', member)):
             log.warning("%s: %s has no docstring", page.file.src_uri, name[1])

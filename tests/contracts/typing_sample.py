@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, TypedDict, assert_type
+from typing import Any, Protocol, TypedDict, assert_type, override
 
 import msgspec
 from pydantic import BaseModel
@@ -28,6 +28,7 @@ from leaseforge import (
     current_context,
     task,
 )
+from leaseforge.model.job_request import JobOrId
 
 
 @dataclass
@@ -179,6 +180,38 @@ async def mistakes(client: Client, async_client: AsyncClient, ctx: Context[Shop]
     ctx.add_to_batch(charge, Image(1))  # mistake: wrong payload type
     client.batch([], then=nightly)  # mistake: a task instead of a job
     print(ctx.state.onwer)  # mistake: misspelt attribute
+
+
+class Deleter(Protocol):
+    def delete(self, job: str, /) -> bool: ...
+
+
+class ErasingClient(Client):
+    @override
+    def delete(self, job: JobOrId, /, *, erase: bool = True) -> bool:
+        return super().delete(job, erase=erase)
+
+
+class AsyncErasingClient(AsyncClient):
+    @override
+    async def delete(self, job: JobOrId, /, *, erase: bool = True) -> bool:
+        return await super().delete(job, erase=erase)
+
+
+async def shared_methods(client: Client, async_client: AsyncClient) -> Deleter:
+    assert_type(client.cancel("id", interrupt=False), bool)
+    assert_type(await async_client.cancel("id", interrupt=False), bool)
+    assert_type(await async_client.enqueue_many([charge.job(Order(1))]), list[JobRef[str]])
+    assert_type(await async_client.batch([], then=charge.job(Order(1))), JobRef[str])
+    assert_type(Client.job(client, "id"), Job)
+    assert_type(await AsyncClient.job(async_client, "id"), Job)
+    client.set_limits("mail", rate=5)
+    client.set_limits("mail", rat=5)  # mistake: misspelt limit
+    client.cancel(7)  # mistake: wrong type
+    await client.cancel("id")  # mistake: it blocks
+    await async_client.cancel("id", interupt=False)  # mistake: misspelt option
+    async_client.cancel("id")  # mistake: no await
+    return client
 
 
 @task

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from leaseforge import Client, JobRef, JobState, Members, NewJob, named_job
-from leaseforge.client import plans
+from leaseforge.client.operations import Operations
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.transitions.enqueue import register_queue
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
@@ -36,7 +36,7 @@ class BatchSimulation:
     def producer(self) -> Plan[JobRef]:
         """Creates the batch. Each call makes new job ids, as a restarted program does."""
         jobs = [_member(number, queue) for number, queue in enumerate(self._member_queues)]
-        return plans.batch(jobs, named_job("then", queue=HOME, idempotency_key=self._name), 3600, None)
+        return Operations().batch(jobs, then=named_job("then", queue=HOME, idempotency_key=self._name), within=3600)
 
     def steps(self, plan: Plan[Any], is_reply_lost: Callable[[], bool] = lambda: False) -> Iterator[bool]:
         """Runs a plan and pauses after each call. To kill the process, stop iterating."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.client import plans
+from leaseforge.client.operations import Operations
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.worker import Outcome, log_call
 from leaseforge.model.jobs import JobState
@@ -184,7 +184,7 @@ async def test_nobody_has_no_log(job_id: str, client: Client, admin: dict[str, s
 
 async def test_job_shows_a_cancellation_that_lets_its_attempt_finish(client, admin, store):
     claimed = await claim_job(store)
-    await store.run(plans.cancel(claimed.id, None, interrupt=False))
+    await store.run(Operations().cancel(claimed.id, interrupt=False))
 
     before = (await client.get(f"/api/jobs/{claimed.id}", headers=admin)).json()
     after = (await client.post(f"/api/jobs/{claimed.id}/cancel", headers=admin)).json()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.client import plans
+from leaseforge.client.operations import Operations
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job, reprioritise_job, requeue_job
@@ -151,7 +151,7 @@ async def test_dead_job_is_moved_and_retried_from_its_page(operator, store):
 
 async def test_job_that_is_cancelled_after_its_attempt_says_so_and_cannot_restart(operator, store):
     job_id = await add_job(store, "running")
-    await store.run(plans.cancel(job_id, None, interrupt=False))
+    await store.run(Operations().cancel(job_id, interrupt=False))
 
     page = await operator.text(f"/console/jobs/{job_id}")
 

@@ -14,7 +14,7 @@ import pytest
 
 import leaseforge
 from leaseforge import AsyncClient, Client, JobRef, JobState, named_job
-from leaseforge.client import plans
+from leaseforge.client.operations import Operations
 from leaseforge.model.errors import (
     BadInput,
     IdempotencyConflict,
@@ -98,8 +98,8 @@ async def test_an_action_returns_whether_the_state_allowed_it(client: Any, live_
 def test_an_action_succeeds_although_its_reply_was_lost(live_queue: LiveQueue) -> None:
     job_id = live_queue.add()
 
-    assert live_queue.run(replies_lost(plans.cancel(job_id, None)))
-    assert live_queue.run(replies_lost(plans.delete(job_id)))
+    assert live_queue.run(replies_lost(Operations().cancel(job_id)))
+    assert live_queue.run(replies_lost(Operations().delete(job_id)))
 
 
 async def test_a_reference_selects_its_queue_if_two_jobs_share_an_id(client: Any, live_queue: LiveQueue) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from leaseforge import AsyncClient, Client, JobNotFound, JobRef
-from leaseforge.client import plans
+from leaseforge.client.operations import Operations
 from leaseforge.client.results import wait_for_end
 from leaseforge.core.queries.watch import watch_call
 from leaseforge.core.transitions.worker import Outcome, Settlement
@@ -52,11 +52,11 @@ ENDINGS = {
     "complete": ("completed", lambda queue, _: queue.settle(queue.claim_one(), Outcome.COMPLETE)),
     "fail": ("dead", LiveQueue.kill),
     "stop": ("cancelled", lambda queue, _: queue.settle(queue.claim_one(), Outcome.CANCELLED)),
-    "cancel": ("cancelled", lambda queue, job_id: queue.run(plans.cancel(job_id, None))),
+    "cancel": ("cancelled", lambda queue, job_id: queue.run(Operations().cancel(job_id))),
     "quarantine": ("dead", lose_payload),
-    "delete": (None, lambda queue, job_id: queue.run(plans.delete(job_id))),
-    "erase": (None, lambda queue, job_id: queue.run(plans.delete(job_id, erase=True))),
-    "purge": (None, lambda queue, _: queue.run(plans.purge(queue.name, None, erase=False))),
+    "delete": (None, lambda queue, job_id: queue.run(Operations().delete(job_id))),
+    "erase": (None, lambda queue, job_id: queue.run(Operations().delete(job_id, erase=True))),
+    "purge": (None, lambda queue, _: queue.run(Operations().purge(queue.name))),
 }
 
 

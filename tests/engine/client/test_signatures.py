@@ -1,13 +1,15 @@
 """Both clients have the same methods, and tools can see them."""
 
 import inspect
+import pickle
+import pydoc
 from collections.abc import Callable
-from typing import Any, get_overloads
+from typing import Any, get_overloads, get_type_hints
 from unittest.mock import create_autospec
 
 import pytest
 
-from leaseforge import AsyncClient, Client
+from leaseforge import AsyncClient, Client, JobRef
 
 PUBLIC = {name for name in dir(Client) + dir(AsyncClient) if not name.startswith("_")}
 METHODS = sorted(PUBLIC - {"close", "aclose"})
@@ -45,3 +47,43 @@ async def test_autospec_mocks_record_calls_and_check_arguments() -> None:
     async_client.enqueue.assert_awaited_once_with("work", 1, delay=2)
     with pytest.raises(TypeError):
         client.cancel()
+    with pytest.raises(TypeError):
+        await async_client.cancel("id", interupt=False)
+    await async_client.cancel("id", interrupt=False)
+    async_client.cancel.assert_awaited_once_with("id", interrupt=False)
+
+
+@pytest.mark.parametrize(("kind", "prefix"), [(Client, ""), (AsyncClient, "async ")])
+def test_help_shows_a_shared_method_as_the_clients_own(kind, prefix):
+    text = pydoc.render_doc(kind, renderer=pydoc.plaintext)
+
+    own = text.partition("Methods defined here:")[2].partition("Data descriptors")[0]
+    assert f"|  {prefix}job_log(self, job: JobOrId, /) -> list[LogLine]\n |      Returns the last 200 lines" in own
+    assert own.count("Plan[") == 1, "only `run` takes a plan"
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_a_shared_method_has_the_name_and_the_result_that_callers_see(kind):
+    signature = inspect.signature(kind("redis://127.0.0.1:1/0").purge)
+
+    assert str(signature) == "(queue: str, /, *, erase: bool = False, action_id: str | None = None) -> int"
+    assert get_type_hints(kind.purge)["return"] is int
+    assert get_type_hints(kind.batch)["return"] == JobRef[kind.batch.__type_params__[0]]
+    assert kind.purge.__qualname__ == f"{kind.__name__}.purge"
+    assert pickle.loads(pickle.dumps(kind.purge)) is kind.purge
+
+
+async def test_a_subclass_can_override_a_method_and_call_super(live_queue):
+    class Erasing(Client):
+        def delete(self, job, /):
+            return "erased", super().delete(job, erase=True)
+
+    class AsyncErasing(AsyncClient):
+        async def delete(self, job, /):
+            return "erased", await super().delete(job, erase=True)
+
+    with Erasing(live_queue.url) as client:
+        assert client.delete(live_queue.add()) == ("erased", True)
+    async with AsyncErasing(live_queue.url) as async_client:
+        assert await async_client.delete(live_queue.add()) == ("erased", True)
+    assert live_queue.ready() == []

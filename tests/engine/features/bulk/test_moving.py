@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from leaseforge.client import plans
+from leaseforge.client.operations import Operations
 from leaseforge.client.results import JobPoller
 from leaseforge.core.transitions.batch_reports import report_batch
 from leaseforge.core.transitions.follow_ups import forward_follow_ups, remove_forwarded_call
@@ -169,10 +169,10 @@ def test_client_follows_a_moved_job(live_queue: LiveQueue, other: LiveQueue, run
 
     live_queue.run(forward_follow_ups("line"))
 
-    assert live_queue.run(poller.next_change()).queue == live_queue.run(plans.read_job(ref)).queue == "other"
-    assert live_queue.run(plans.delete(ref))
+    assert live_queue.run(poller.next_change()).queue == live_queue.run(Operations().job(ref)).queue == "other"
+    assert live_queue.run(Operations().delete(ref))
     with pytest.raises(JobNotFound):
-        live_queue.run(plans.read_job(ref))
+        live_queue.run(Operations().job(ref))
 
 
 def test_client_does_not_follow_to_another_job_with_the_same_id(
@@ -183,7 +183,7 @@ def test_client_does_not_follow_to_another_job_with_the_same_id(
     live_queue.run(forward_follow_ups("line"))
 
     with pytest.raises(JobNotFound):
-        live_queue.run(plans.cancel(ref, None))
+        live_queue.run(Operations().cancel(ref))
 
 
 def test_job_moves_between_two_pages_although_the_first_had_steps(live_queue, other, runner):
@@ -210,5 +210,5 @@ def test_dead_member_moves_only_if_the_query_asks_for_dead_jobs(live_queue, othe
     for queue in (live_queue, other):
         queue.run(report_batch(queue.name, f"home/{then.id}"))
         queue.audit()
-    members = live_queue.run(plans.read_job(then.id)).members
+    members = live_queue.run(Operations().job(then.id)).members
     assert (members.completed, members.dead, members.open) == (1, 0, 0)

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.client import plans
+from leaseforge.client.operations import Operations
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.search.find import JobPage, find_jobs
 from leaseforge.model import limits
@@ -62,11 +62,11 @@ def test_a_later_search_sees_every_change(live_queue: LiveQueue) -> None:
     ended, deleted, replaced, promoted, kept = bury(live_queue, 5, 600)
     search(live_queue)
 
-    live_queue.run(plans.reprioritise(ended, 9, None))
+    live_queue.run(Operations().reprioritise(ended, 9))
     live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
-    live_queue.run(plans.reprioritise(promoted, 5, None))
+    live_queue.run(Operations().reprioritise(promoted, 5))
     for job_id in (deleted, replaced):
-        live_queue.run(plans.delete(job_id))
+        live_queue.run(Operations().delete(job_id))
     live_queue.add("work", id=replaced)
     new = live_queue.add("rare", priority=1)
 

@@ -226,7 +226,6 @@ def test_every_exported_name_can_be_imported() -> None:
     assert sorted(leaseforge.__all__) == list(leaseforge.__all__)
     assert all(hasattr(leaseforge, name) for name in leaseforge.__all__)
     assert set(leaseforge.__all__) <= set(dir(leaseforge))
-    assert leaseforge._MODULES.keys() == set(leaseforge.__all__)
     with pytest.raises(AttributeError, match="module 'leaseforge' has no attribute 'Nothing'"):
         _ = leaseforge.Nothing  # type: ignore[attr-defined]  # that is the point
 
@@ -236,7 +235,7 @@ def test_any_exported_name_can_be_the_first_import():
     """The names load lazily, so a cycle of imports shows only for some of them."""
     program = """
 import sys, leaseforge
-for name in {module: name for name, module in leaseforge._MODULES.items()}.values():
+for name in {getattr(leaseforge, name).__module__: name for name in leaseforge.__all__}.values():
     for loaded in [each for each in sys.modules if each.partition(".")[0] == "leaseforge"]:
         del sys.modules[loaded]
     getattr(__import__("leaseforge"), name)

@@ -1,4 +1,4 @@
-"""MkDocs hooks that rank pages in the search, and fail the build if a public name is described wrongly or not at all."""
+"""MkDocs hooks that rank pages in the search, and fail the build if a description is missing or wrong."""
 
 import logging
 import re

@@ -65,3 +65,16 @@ def test_the_public_names_need_no_optional_package() -> None:
 
 def test_a_producer_does_not_load_the_logging_packages(redis_url: str) -> None:
     assert modules_loaded_by(PRODUCER.format(url=redis_url)) & {"pygments", "rich", "structlog"} == set()
+
+
+@pytest.mark.parametrize(
+    ("module", "unwanted"),
+    [
+        ("leaseforge_console.app", {"apprise", "asyncpg", "django", "leaseforge.observability.tracing_sdk"}),
+        ("leaseforge_worker.main", {"django", "leaseforge.observability.tracing_spans"}),
+        ("leaseforge_worker.isolation.child_main", {"django", "opentelemetry"}),
+    ],
+)
+def test_a_start_runs_no_lazy_import(module, unwanted):
+    """The field of a dataclass or a Struct can run one by its annotation."""
+    assert modules_loaded_by(f"import {module}") & unwanted == set()

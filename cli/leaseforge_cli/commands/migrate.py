@@ -24,6 +24,8 @@ from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from leaseforge_cli.api_client.output import SettingType, confirm, is_interactive
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
+lazy from leaseforge.features.journal.migrate import list_pending  # needs the extra `postgres`
+lazy from leaseforge.features.journal.migrate import migrate as migrate_journal
 
 REDIS_RETRY_S = 30.0
 """Long enough for a failover."""
@@ -68,8 +70,6 @@ def migrate(dry_run: bool, yes: bool, wait: float) -> None:
             wait_for_processes(store, wait, click.echo)
             convert_data(store, migration, click.echo)
     if journal_conversions:
-        from leaseforge.features.journal.migrate import migrate as migrate_journal
-
         asyncio.run(migrate_journal(dsn))
         click.echo("The journal's tables are current.")
 
@@ -122,8 +122,6 @@ class _Progress:
 def _find_journal_conversions(dsn: str) -> list[str]:
     if not dsn:
         return []
-    from leaseforge.features.journal.migrate import list_pending  # needs the extra `postgres`
-
     return asyncio.run(list_pending(dsn))
 
 

@@ -32,6 +32,7 @@ from leaseforge_cli.dev.processes import DevProcesses, StopRequests, child_proce
 from leaseforge_cli.dev.settings import DevSettings
 from leaseforge_cli.dev.upgrade import upgrade_data
 from leaseforge_worker.processes.process import restart_delays
+lazy from leaseforge_cli.dev.reload import watch_python_files  # needs the extra `local`
 
 REDIS_CHECK_INTERVAL_S = 0.5
 DRAIN = "LEASEFORGE_DRAIN_SECONDS"
@@ -76,8 +77,6 @@ def dev(modules: tuple[str, ...], app: str | None, data_dir: Path, load: bool | 
     arguments = modules if app is None else ("--app", app, *modules)
     changes = None
     if reload:
-        from leaseforge_cli.dev.reload import watch_python_files  # needs the extra `local`
-
         changes = watch_python_files(Path.cwd())
         if not os.environ.get(DRAIN):
             settings = replace(settings, drain_s=RELOAD_DRAIN_S)

@@ -15,6 +15,13 @@ from leaseforge.store.async_store import Store, connect
 from leaseforge_cli.api_client.output import duration, json_option, print_fields, print_json, print_table
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_cli.journal.settings import JournalCommandSettings
+lazy from leaseforge.core.transitions.journal_setting import disable_journal, enable_journal
+lazy from leaseforge.features.journal.migrate import check_schema  # the journal needs the extra `postgres`
+lazy from leaseforge.features.journal.migrate import migrate as apply_migrations
+lazy from leaseforge.features.journal.postgres import connect as connect_postgres
+lazy from leaseforge.features.journal.reconcile import reconcile as restore_lost_jobs
+lazy from leaseforge.features.journal.status import journal_status
+lazy from leaseforge_cli.journal.process import run_process
 
 REDIS_RETRY_S = 5.0
 MAX_SHOWN = 20
@@ -35,8 +42,6 @@ def migrate() -> None:
 
     Run it before the first start, and before you start a new release. Safe to repeat.
     """
-    from leaseforge.features.journal.migrate import migrate as apply_migrations  # needs the extra `postgres`
-
     applied = asyncio.run(apply_migrations(_settings().journal.pg_dsn))
     click.echo(f"applied {', '.join(applied)}" if applied else "the tables are up to date")
 
@@ -62,9 +67,6 @@ def enable(when_full: str, max_entries: int) -> None:
 
     Jobs that exist already are copied, too.
     """
-    from leaseforge.core.transitions.journal_setting import enable_journal
-    from leaseforge.features.journal.migrate import check_schema  # needs the extra `postgres`
-    from leaseforge.features.journal.postgres import connect as connect_postgres
 
     async def work(store: Store, dsn: str) -> None:
         async with connect_postgres(dsn) as connection:
@@ -81,7 +83,6 @@ def disable() -> None:
 
     Jobs that were copied stay in Postgres.
     """
-    from leaseforge.core.transitions.journal_setting import disable_journal
 
     async def work(store: Store, _dsn: str) -> None:
         await store.run(disable_journal())
@@ -96,8 +97,6 @@ def run() -> None:
 
     Servers with LEASEFORGE_PG_DSN do this too. Several processes may run: one copies, the others take over if it stops.
     """
-    from leaseforge_cli.journal.process import run_process  # needs the extra `postgres`
-
     run_process(_settings())
 
 
@@ -108,8 +107,6 @@ def status(as_json: bool) -> int:
 
     Exits with 4 if Postgres cannot be used.
     """
-    from leaseforge.features.journal.status import journal_status  # needs the extra `postgres`
-
     state = _run(journal_status)
     waiting = {name: queue for name, queue in state.queues.items() if queue.waiting or queue.has_lost_jobs}
     if as_json:
@@ -147,8 +144,6 @@ def reconcile() -> None:
     The process that copies jobs does this by itself. Use this command to be sure, for example after a restore drill.
     Safe at any time: it never restores completed, cancelled or deleted jobs.
     """
-    from leaseforge.features.journal.reconcile import reconcile as restore_lost_jobs  # needs the extra `postgres`
-
     result = _run(restore_lost_jobs)
     click.echo(f"restored {plural(result.restored, 'job')}, compared {plural(result.queues, 'queue')}")
 

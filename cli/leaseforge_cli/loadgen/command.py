@@ -14,6 +14,7 @@ from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 from leaseforge_cli.loadgen.generator import KINDS, JobMix, Load, LoadGenerator
 from leaseforge_cli.loadgen.result import RATE_TOLERANCE, LoadResult
 from leaseforge_cli.loadgen.senders import HttpSender, OpenSender
+lazy from leaseforge_cli.loadgen.grpc_sender import GrpcSender, gateway_token  # needs the extra `grpc`
 
 WEIGHT = click.IntRange(0, 1_000_000)
 LOCAL_GATEWAY = "http://127.0.0.1:50051"
@@ -104,8 +105,6 @@ def loadgen(
 def _sender(gateway_url: str | None, max_attempts: int) -> OpenSender:
     if gateway_url is None:
         return partial(HttpSender, api_credentials(), max_attempts)
-    from leaseforge_cli.loadgen.grpc_sender import GrpcSender, gateway_token  # needs the extra `grpc`
-
     return partial(GrpcSender, gateway_url, gateway_token(gateway_url), max_attempts)
 
 

@@ -8,6 +8,7 @@ import json
 import os
 import shlex
 from urllib.parse import unquote, urlsplit
+lazy from importlib.metadata import distribution  # slow to import, and rarely needed
 
 PACKAGE = "leaseforge"
 UNKNOWN_SOURCE = "/path/to/clone"
@@ -16,8 +17,6 @@ UNKNOWN_SOURCE = "/path/to/clone"
 
 def install_command(extra: str) -> str:
     """Returns the command that installs an extra from the folder, wheel or URL that Leaseforge came from."""
-    from importlib.metadata import distribution  # slow to import, and rarely needed
-
     installed = distribution(PACKAGE)
     pip = "uv pip" if (installed.read_text("INSTALLER") or "").strip() == "uv" else "pip"
     return f"{pip} install {shlex.join(_arguments(installed.read_text('direct_url.json'), extra))}"

@@ -2,27 +2,23 @@
 
 import os
 import sys
-from functools import cache
 from types import ModuleType
 
 from leaseforge.common.times import Seconds
 from leaseforge.model.hints import CELERY_RESULT_ATTRIBUTES, explain_missing_attributes
 from leaseforge.model.job_request import JobRef, Out
+lazy from leaseforge.client import default  # defining a task needs no client
+lazy from leaseforge.tasks.django_connections import note_inherited_transactions
 
 
-@cache
 def load_default() -> ModuleType:
-    """Imports `client.default` at first use: clients build on tasks, and defining a task needs no client."""
-    from leaseforge.client import default
-
+    """Returns `client.default`. Only this module may import it, because clients build on tasks."""
     return default
 
 
 def _note_inherited_transactions() -> None:
     """Defined here, because a program can fork before its first `enqueue` loads the other modules."""
     if "django.db" in sys.modules:
-        from leaseforge.tasks.django_connections import note_inherited_transactions
-
         note_inherited_transactions()
 
 
@@ -38,13 +34,11 @@ class JobHandle(JobRef[Out]):
         Raises JobFailed if the job is dead or cancelled, and TimeoutError after `timeout`. A timeout cancels nothing.
         A job that waits for Django's commit is stored first.
         """
-        result: Out = load_default().result(self, timeout)
-        return result
+        return default.result(self, timeout)
 
     async def aresult(self, timeout: Seconds | None = None) -> Out:  # noqa: ASYNC109
         """`result` for asyncio."""
-        result: Out = await load_default().aresult(self, timeout)
-        return result
+        return await default.aresult(self, timeout)
 
 
 explain_missing_attributes(JobHandle, CELERY_RESULT_ATTRIBUTES)

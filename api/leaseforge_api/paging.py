@@ -43,7 +43,7 @@ class PageRequest:
 
     limit: int
     position: str | None
-    cursors: "Cursors"
+    cursors: Cursors
     list_name: str
 
     @property

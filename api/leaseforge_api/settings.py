@@ -79,7 +79,7 @@ class ServerSettings:
     journal: JournalSettings = JournalSettings()  # noqa: RUF009 -- immutable
 
     @classmethod
-    def read(cls, environ: Mapping[str, str]) -> "ServerSettings":
+    def read(cls, environ: Mapping[str, str]) -> ServerSettings:
         """Reads all settings. Raises SettingsError that names every invalid variable."""
         problems: list[FieldProblem] = []
         http = _read(HttpSettings, environ, problems)

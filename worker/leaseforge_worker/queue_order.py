@@ -27,7 +27,7 @@ class QueueSelection:
         """True if the order of `names` decides, and not weights."""
         return not self.every and self.weights is None
 
-    def with_default(self, queues: Iterable[str]) -> "QueueSelection":
+    def with_default(self, queues: Iterable[str]) -> QueueSelection:
         """Returns this selection, or `queues` with equal weights if it is empty."""
         if self.names or self.every:
             return self

@@ -71,7 +71,7 @@ class TokenValidity:
         """Returns the caller as of the latest check. Raises NotAuthenticated or an error of Redis."""
         return await asyncio.shield(self._check(bearer.token))
 
-    def _check(self, token: str) -> "asyncio.Task[Identity]":
+    def _check(self, token: str) -> asyncio.Task[Identity]:
         now = time.monotonic()
         key = hashlib.sha256(token.encode()).digest()
         begun_at, check = self._checks.get(key, (0.0, None))
@@ -87,7 +87,7 @@ class TokenValidity:
         return identity
 
 
-def _retrieve(check: "asyncio.Task[Identity]") -> None:
+def _retrieve(check: asyncio.Task[Identity]) -> None:
     """Marks the result as read, because the stream that asked may have ended."""
     if not check.cancelled():
         check.exception()

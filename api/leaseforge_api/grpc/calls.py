@@ -27,7 +27,7 @@ from leaseforge_auth.errors import NotAuthenticated, QueueNotPermitted
 type Handler = "grpc.RpcMethodHandler[Any, Any]"
 MAX_REFLECTIONS = 8
 """Open calls of the reflection service. It needs no token, and each call can send messages of 4 MB."""
-_HANDLERS: Mapping[tuple[bool, bool], Callable[..., "Handler"]] = {
+_HANDLERS: Mapping[tuple[bool, bool], Callable[..., Handler]] = {
     (False, False): grpc.unary_unary_rpc_method_handler,
     (False, True): grpc.unary_stream_rpc_method_handler,
     (True, True): grpc.stream_stream_rpc_method_handler,
@@ -59,9 +59,9 @@ class CallInterceptor(grpc.aio.ServerInterceptor):
 
     async def intercept_service(
         self,
-        continuation: Callable[[grpc.HandlerCallDetails], Awaitable["Handler | None"]],
+        continuation: Callable[[grpc.HandlerCallDetails], Awaitable[Handler | None]],
         handler_call_details: grpc.HandlerCallDetails,
-    ) -> "Handler | None":
+    ) -> Handler | None:
         """Returns the handler of one call."""
         started = time.perf_counter()
         found = await continuation(handler_call_details)

@@ -29,7 +29,7 @@ log = structlog.get_logger()
 @dataclass(slots=True)
 class _Waiting:
     entry: Entry
-    written: "asyncio.Future[Entry]"
+    written: asyncio.Future[Entry]
 
 
 class AuditTrail:

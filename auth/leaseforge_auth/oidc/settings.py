@@ -279,7 +279,7 @@ class OidcSettings:
         """Display name of the provider."""
         return self.provider_name or urlsplit(self.issuer).hostname or ""
 
-    def completed(self, *, web_url: str, root_path: str) -> "OidcSettings":
+    def completed(self, *, web_url: str, root_path: str) -> OidcSettings:
         """Fills in defaults that depend on the public URL of the console. Raises SettingsError."""
         if not self.is_on:
             return self

@@ -84,7 +84,7 @@ class PayloadForm:
     type: str
     fields: tuple[Field, ...]
 
-    def filled(self, texts: Mapping[str, str], problems: Mapping[str, str]) -> "PayloadForm":
+    def filled(self, texts: Mapping[str, str], problems: Mapping[str, str]) -> PayloadForm:
         """Returns the form with values and errors."""
         return replace(
             self,

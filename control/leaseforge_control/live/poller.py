@@ -187,7 +187,7 @@ class Live:
             self._acted[session] = time.monotonic()
         self._wake.set()
 
-    def subscribe(self, topic: Topic, *, user: str = "", session: str = "") -> "Listener":
+    def subscribe(self, topic: Topic, *, user: str = "", session: str = "") -> Listener:
         """Registers one more stream for this account until the stream ends. Raises TooManyStreams."""
         if topic not in self._feeds and len(self._feeds) >= MAX_TOPICS:
             raise TooManyStreams(f"this server already updates {MAX_TOPICS} different pages")

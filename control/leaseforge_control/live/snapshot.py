@@ -44,7 +44,7 @@ class Snapshot:
         queues: Iterable[QueueInfo],
         workers: Iterable[WorkerInfo],
         operations: OpenOperations = NO_OPERATIONS,
-    ) -> "Snapshot":
+    ) -> Snapshot:
         """Builds a snapshot from unsorted queues and workers."""
         by_name = tuple(sorted(queues, key=lambda queue: queue.name))
         read_at = max((queue.as_of_ms for queue in by_name), default=0)

@@ -34,7 +34,7 @@ class crontab:
         self.minute, self.hour, self.day_of_month, self.month_of_year, self.day_of_week = self._fields
 
     @classmethod
-    def from_string(cls, text: str) -> "crontab":
+    def from_string(cls, text: str) -> crontab:
         """Reads five fields in the order of cron."""
         minute, hour, day_of_month, month_of_year, day_of_week = text.split()
         return cls(minute, hour, day_of_week, day_of_month, month_of_year)

@@ -48,7 +48,7 @@ class AcknowledgedJobs:
         return type(self), ()
 
     @contextmanager
-    def track_call(self) -> Iterator["TrackedCall"]:
+    def track_call(self) -> Iterator[TrackedCall]:
         """Remembers the jobs of a call if the block raises StoreFull, and forgets them if it succeeds.
 
         Any other error changes nothing. It may come from a failover, which can lose acknowledged jobs.

@@ -41,7 +41,7 @@ class CommitOrder:
     `jobs` are those that need an order. `outer` is the commit whose hook has opened this transaction.
     """
 
-    def __init__(self, jobs: Sequence[PendingJob], outer: "CommitOrder | None") -> None:
+    def __init__(self, jobs: Sequence[PendingJob], outer: CommitOrder | None) -> None:
         self.jobs, self._outer = jobs, outer
         self._by_queue: dict[_Queue, list[NewJob]] = {}
         self._earlier: dict[_Queue, list[CommitEntry]] = {}

@@ -33,9 +33,9 @@ _FAILED = 3
 """The status of a Postgres transaction after an error, in both versions of psycopg."""
 _Key = tuple[str | None, ...]
 _numbers = itertools.count()
-_by_handle: dict[int, "PendingJob"] = {}
+_by_handle: dict[int, PendingJob] = {}
 """By the `id()` of the handle. A duplicate's handle has the id of another job, so job ids would not do."""
-_current_index: ContextVar["PendingIndex | None"] = ContextVar("pending_index", default=None)
+_current_index: ContextVar[PendingIndex | None] = ContextVar("pending_index", default=None)
 
 
 @dataclass(eq=False, slots=True)
@@ -46,18 +46,18 @@ class PendingJob:
     handle: object
     store: SyncStore | None
     finish: Callable[..., object]
-    index: "PendingIndex | None" = None
+    index: PendingIndex | None = None
     number: int = field(default_factory=_numbers.__next__)
 
     @classmethod
-    def to_store(cls, job: NewJob, handle: object, store: SyncStore, finish: Callable[[Stored], None]) -> "PendingJob":
+    def to_store(cls, job: NewJob, handle: object, store: SyncStore, finish: Callable[[Stored], None]) -> PendingJob:
         """`finish` gets the answer of Redis, and may raise."""
         if job.traceparent is None and tracing.is_on() and (span := tracing.current_span()):
             job.traceparent, job.tracestate = span[0], span[1] or None
         return cls(job, handle, store, finish)
 
     @classmethod
-    def to_run(cls, job: NewJob, handle: object, run: Callable[[], object]) -> "PendingJob":
+    def to_run(cls, job: NewJob, handle: object, run: Callable[[], object]) -> PendingJob:
         """For eager mode. `run` gets the context variables of now."""
         return cls(job, handle, None, partial(copy_context().run, run))
 

@@ -74,12 +74,12 @@ class SharedReads[K: Hashable, V]:
             for answer in (*requests, *self._waiting.pop(key)):
                 answer.cancel()  # requests are left only if this task was cancelled
 
-    def _take(self, key: K) -> list["asyncio.Future[V]"]:
+    def _take(self, key: K) -> list[asyncio.Future[V]]:
         """Removes and returns the waiting requests, without cancelled ones."""
         waiting, self._waiting[key] = self._waiting[key], []
         return [answer for answer in waiting if not answer.done()]
 
-    async def _read_for(self, key: K, requests: list["asyncio.Future[V]"]) -> None:
+    async def _read_for(self, key: K, requests: list[asyncio.Future[V]]) -> None:
         try:
             result = await self._read(key)
         except StoreUnavailable as error:
@@ -94,7 +94,7 @@ class SharedReads[K: Hashable, V]:
             del requests  # see `get`
 
 
-def _fail(requests: "Iterable[asyncio.Future[Any]]", error: Exception) -> None:
+def _fail(requests: Iterable[asyncio.Future[Any]], error: Exception) -> None:
     for answer in requests:
         if not answer.done():
             answer.set_exception(error)

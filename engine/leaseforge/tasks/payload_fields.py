@@ -33,7 +33,7 @@ class _Probe:
     def __init__(self, reads: list[str], depth: int = 0) -> None:
         self._state = reads, depth
 
-    def __getattr__(self, name: str) -> "_Probe":
+    def __getattr__(self, name: str) -> _Probe:
         reads, depth = self._state
         if type(name) is not str or depth != len(reads):
             raise TypeError

@@ -1,6 +1,7 @@
 """`leaseforge journal`, from the first setup to the restored jobs."""
 
 import asyncio
+import importlib
 import json
 import signal
 import sys
@@ -12,6 +13,7 @@ from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode
+from leaseforge_cli.journal import command
 from tests.cli.conftest import Run
 from tests.engine.features.journal.conftest import execute
 from tests.support import eventually_sync, free_port
@@ -90,10 +92,11 @@ def test_a_missing_or_wrong_url_is_named(run: Run, monkeypatch: pytest.MonkeyPat
 
 
 def test_without_the_extra_it_says_what_to_install(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("LEASEFORGE_PG_DSN", "postgresql://db/jobs")
+    monkeypatch.setenv("LEASEFORGE_PG_DSN", f"postgresql://127.0.0.1:{free_port()}/jobs")
     for name in [name for name in sys.modules if name.startswith("leaseforge.features.journal.")]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, "asyncpg", None)
+    importlib.reload(command)  # earlier tests have run its lazy imports
 
     ended = run("journal", "migrate")
 

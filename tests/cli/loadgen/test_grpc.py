@@ -1,3 +1,4 @@
+import importlib
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -17,6 +18,7 @@ from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest, EnqueueTaskRespons
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceServicer, add_QueueServiceServicer_to_server
 from leaseforge_cli.api_client.saved_login import Login, save_login
 from leaseforge_cli.exit_codes import ExitCode
+from leaseforge_cli.loadgen import command
 from leaseforge_cli.loadgen.grpc_sender import gateway_token
 from tests.cli.conftest import Api, Run
 from tests.support import Process, eventually_sync, free_port
@@ -114,6 +116,7 @@ def test_a_missing_package_is_reported_with_the_command_that_installs_it(
 ) -> None:
     monkeypatch.delitem(sys.modules, "leaseforge_cli.loadgen.grpc_sender")
     monkeypatch.setitem(sys.modules, "grpc", None)
+    importlib.reload(command)  # earlier tests have run its lazy imports
 
     ended = run("loadgen", "--grpc")
 

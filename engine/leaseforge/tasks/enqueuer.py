@@ -2,18 +2,12 @@
 
 import os
 import sys
-from types import ModuleType
 
 from leaseforge.common.times import Seconds
 from leaseforge.model.hints import CELERY_RESULT_ATTRIBUTES, explain_missing_attributes
 from leaseforge.model.job_request import JobRef, Out
 lazy from leaseforge.client import default  # defining a task needs no client
 lazy from leaseforge.tasks.django_connections import note_inherited_transactions
-
-
-def load_default() -> ModuleType:
-    """Returns `client.default`. Only this module may import it, because clients build on tasks."""
-    return default
 
 
 def _note_inherited_transactions() -> None:

@@ -42,6 +42,7 @@ def tokens(text: str, *, should_skip: Callable[[str, int], bool] | None = None) 
         elif word in ("{", "["):
             yield Token("open", word, start, end, name)
             in_object.append(word == "{")
+            name = item_name(name, None)
             outer_names.append(name)
             wants_name = word == "{"
         elif word in ("}", "]"):

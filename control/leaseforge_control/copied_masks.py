@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from itertools import pairwise
 from typing import Any
 
 import msgspec
@@ -58,32 +59,25 @@ def _adds_copied_mask(payload: bytes, stored: bytes) -> bool:
     added = Counter(_find_masks(value)) - Counter(_find_masks(decode_exactly(stored)))
     if not added:
         return False
-    strings = set(_find_strings(value))
+    strings = {text for _, text in _find_strings(value)}
     renamed = {text for name, text in _find_masks(masked_json(stored)) if name not in strings}
     return any(is_copied_mask(name, text) or text in renamed for name, text in added)
 
 
-def _find_masks(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
+def _find_masks(value: Any) -> Iterator[tuple[str, str]]:
     """Yields each string that contains a mask, with the name of its member."""
-    if isinstance(value, dict):
-        for inner_name, inner in value.items():
-            yield from _find_masks(inner_name)
-            yield from _find_masks(inner, inner_name)
-    elif isinstance(value, list):
-        for previous, inner in zip([None, *value], value, strict=False):
-            yield from _find_masks(inner, item_name(name, previous))
-    elif isinstance(value, str) and ANY_MASK.search(value):
-        yield name, value
+    return ((name, text) for name, text in _find_strings(value) if ANY_MASK.search(text))
 
 
-def _find_strings(value: Any) -> Iterator[str]:
-    """Yields each string, also the names of members."""
-    if isinstance(value, dict):
-        yield from value
-        for inner in value.values():
-            yield from _find_strings(inner)
-    elif isinstance(value, list):
-        for inner in value:
-            yield from _find_strings(inner)
-    elif isinstance(value, str):
-        yield value
+def _find_strings(whole: Any) -> Iterator[tuple[str, str]]:
+    """Yields each string with the name of its member. The names of members are strings too, without a name."""
+    unread: list[tuple[str, Any]] = [("", whole)]
+    while unread:
+        name, value = unread.pop()
+        if isinstance(value, dict):
+            unread += (("", inner_name) for inner_name in value)
+            unread += value.items()
+        elif isinstance(value, list):
+            unread += ((item_name(name, previous), inner) for previous, inner in pairwise([None, *value]))
+        elif isinstance(value, str):
+            yield name, value

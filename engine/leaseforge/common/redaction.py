@@ -1,5 +1,6 @@
 """Masks secrets in log lines, error messages, tracebacks and job logs."""
 
+import base64
 import re
 import string
 from collections.abc import Callable, Mapping, MutableMapping
@@ -46,8 +47,12 @@ def _is_secret_option(argument: str) -> bool:
 
 
 def item_name(list_name: str, previous: Any) -> str:
-    """Returns the name of a list's item: an option in front of it, as in `["--password", "x"]`, or that of the list."""
-    return previous if isinstance(previous, str) and previous[:2] == "--" and _is_secret_option(previous) else list_name
+    """Returns the name of a list's item: an option in front of it, as in `["--password", "x"]`, or that of the list.
+
+    Items get only the end of a long name, because it is read again for each. A list with a secret name is masked whole.
+    """
+    is_option = isinstance(previous, str) and previous[:2] == "--" and _is_secret_option(previous)
+    return previous if is_option else list_name[-_SHORT_NAME:]
 
 
 def _classify_name(name: str) -> tuple[bool, bool]:
@@ -80,11 +85,11 @@ _PREFIXES = (
 _COMMON_PREFIXES = ("sk-", "hf_", "npm_", "pypi-", "hvs.", "lf_")
 """OpenAI, Hugging Face, npm, PyPI, Vault, Leaseforge. Normal words can start like this too."""
 _SIGNS = ("bearer", "basic", "eyj", "private key", "akia", "asia", "aiza", "sg.", *_PREFIXES, *_COMMON_PREFIXES)
-"""Each match of `_BY_LOOK` contains one of these, so that most texts can skip the slow pattern."""
+"""Each match of `_BASIC` and `_BY_LOOK` contains one of these, so that most texts can skip these slow patterns."""
 _ANY_SIGN = re.compile("|".join(map(re.escape, _SIGNS)))
+_BASIC = re.compile(r"(?P<scheme>\b(?i:basic)\s++)(?P<login>[A-Za-z0-9+/]{8,}+)[\w+/=-]*+")
 _BY_LOOK = re.compile(
-    r"(?P<scheme>\b(?:bearer\s++|basic\s++(?!(?-i:[A-Z]?[a-z]++)(?![\w+/=]))))"  # not "Basic subscription"
-    r"(?!auth|credential|required|realm)[\w.~+/=-]{8,}+"
+    r"(?P<scheme>\bbearer\s++)(?!auth|credential|required|realm)[\w.~+/=-]{8,}+"
     r"|(?<![\w-])eyJ[\w-]{8,}+\.[\w-]++(?:\.[\w-]*+)++"  # a signed or encrypted token
     r"|-----BEGIN [A-Z ]{0,40}PRIVATE KEY-----(?>[\s\S]*?(?=-----|\Z))(?:-----END [A-Z ]{0,40}-----)?"
     r"|(?<![a-z0-9])(?-i:A[KS]IA[0-9A-Z]{16}|AIza[\w-]{30,}+|SG\.[\w-]{16,}+\.[\w-]{16,}+)"  # AWS, Google, SendGrid
@@ -183,6 +188,7 @@ def redacted_text(text: str) -> str:
         return text
     folded = text.casefold()
     if any(sign in folded for sign in _SIGNS):  # in a long text, this is faster than `_ANY_SIGN`
+        text = _BASIC.sub(lambda found: found["scheme"] + MASK if _is_login(found["login"]) else found[0], text)
         text = _BY_LOOK.sub(lambda found: f"{found['scheme'] or ''}{MASK}", text)
     text = _IN_URL.sub(rf"\g<start>{MASK}", text)
     text = _OPTION.sub(lambda found: found["start"] + MASK if _is_secret_option(found["name"]) else found[0], text)
@@ -261,6 +267,13 @@ def _may_have_secret(line: str) -> bool:
 def _without_login(address: str) -> str:
     found = _LOGIN.match(address)
     return f"{MASK}@{address[found.end() :]}" if found else address
+
+
+def _is_login(encoded: str) -> bool:
+    """Returns whether Base64 decodes to `user:password`. It may be cut off, or have a few letters of Latin-1."""
+    complete = encoded[:-1] if len(encoded) % 4 == 1 else encoded
+    login = base64.b64decode(complete, padded=False).decode(errors="replace").rstrip("\r\n")
+    return ":" in login and login.isprintable() and login.count("\N{REPLACEMENT CHARACTER}") * 8 <= len(login)
 
 
 def _is_card(text: str) -> bool:

@@ -1,5 +1,6 @@
 """Refuses the unknown query parameters of lists and exports. An ignored filter would show or export everything."""
 
+import re
 from collections.abc import Awaitable, Callable, Iterator
 from functools import cache
 from typing import Any
@@ -10,6 +11,9 @@ from litestar.params import QueryParameter
 
 from leaseforge.model.errors import BadInput, FieldProblem
 
+_TRACKING = re.compile(r"utm_.*|fbclid|gclid")
+"""Mail and chat programs add these to links."""
+
 
 def refuse_unknown(*undeclared: str) -> Callable[[Request[Any, Any, Any]], Awaitable[None]]:
     """Returns the `before_request` of a list. `undeclared` are the parameters that its handler reads by itself."""
@@ -19,7 +23,8 @@ def refuse_unknown(*undeclared: str) -> Callable[[Request[Any, Any, Any]], Await
         return {*undeclared, *_list_declared(handler)}
 
     async def check(request: Request[Any, Any, Any]) -> None:
-        if unknown := sorted(set(request.query_params) - find_known(request.route_handler)):
+        names = {name for name in request.query_params if not _TRACKING.fullmatch(name)}
+        if unknown := sorted(names - find_known(request.route_handler)):
             problem = f"“{unknown[0]}”. Remove it, and use the filters of the page"
             raise BadInput([FieldProblem("unknown parameter", problem)])
 

@@ -20,3 +20,11 @@ async def test_unknown_parameter_is_refused_by_name(admin, page):
 async def test_export_takes_its_filter_only_as_a_search(admin):
     assert (await admin.get("/console/export/jobs.csv?state=dead")).status_code == 400
     assert (await admin.get("/console/export/jobs.csv?q=state:dead")).status_code == 200
+
+
+async def test_tracking_parameters_of_a_shared_link_are_ignored(admin):
+    tracking = "utm_source=slack&utm_medium=chat&fbclid=a1&gclid=b2"
+
+    for page in PAGES.split():
+        assert (await admin.get(f"/console/{page}?{tracking}")).status_code == 200
+    assert "Unknown parameter: “qeue”" in (await admin.get(f"/console/jobs?{tracking}&qeue=mail")).text

@@ -27,7 +27,7 @@ OF_NO_QUEUE = {
     "bulk_keep",
     "bulk_report_history",
 }
-OF_NO_QUEUE |= {"pin_queues", "publish_task_options"}
+OF_NO_QUEUE |= {"pin_purge", "pin_queues", "publish_task_options"}
 WITHOUT_ENTRY = {"trim"}
 """Scripts that change jobs without an entry in the journal: Postgres keeps ended jobs for longer than Redis."""
 READING_COMMANDS = {command.upper() for command in reader_permissions().commands}

@@ -74,7 +74,7 @@ async def run(
     data: JSONBody[BulkRun | None] = None,
 ) -> BulkOperationResponse:
     """Starts the operation, or continues it after a pause. A running one keeps its pace."""
-    pace = to_bulk_pace(data) if data is not None else None
+    pace = to_bulk_pace(data or BulkRun(), (await context.store.run(get_operation(operation_id))).order)
     return changed_operation_response(
         context.identity, await run_operation(context, operation_id, wakeup=bulk_wakeup, pace=pace)
     )

@@ -17,7 +17,7 @@ from leaseforge_api.dependencies import ActionCtx, PageDep, ReaderDep, StoreDep
 from leaseforge_api.jobs.action_routes import retry_with_payload
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.lists import JOB_QUERY, DeadPage, read_dead_page
-from leaseforge_api.jobs.requests import RetryRequest
+from leaseforge_api.jobs.requests import IdempotencyKey, RetryRequest
 from leaseforge_api.jobs.schemas import JobResponse
 from leaseforge_api.paging import PageResponse, QueueFilter
 from leaseforge_api.queues.schemas import PurgeResponse
@@ -72,11 +72,15 @@ async def remove(job_id: FromPath[str], context: ActionCtx) -> None:
 
 @post("/purge", summary="Purge dead jobs", **performs(catalog.DLQ_PURGE))
 async def purge(
-    context: ActionCtx, queue: QueueFilter = None, data: JSONBody[PurgeDeadRequest | None] = None
+    context: ActionCtx,
+    queue: QueueFilter = None,
+    data: JSONBody[PurgeDeadRequest | None] = None,
+    idempotency_key: IdempotencyKey = None,
 ) -> PurgeResponse:
     """Deletes dead jobs: those that had died at `frozen`, or all that are dead now."""
     before_ms = None if data is None or data.frozen is UNSET else data.frozen.as_of_ms
-    purged = await purge_dead_jobs(context, queue, before_ms=before_ms, erase=data is not None and data.erase)
+    erase = data is not None and data.erase
+    purged = await purge_dead_jobs(context, queue, before_ms=before_ms, erase=erase, idempotency_key=idempotency_key)
     return PurgeResponse(purged.removed, purged.restorable, purged.operation)
 
 

@@ -20,6 +20,7 @@ from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
 from leaseforge_api.dependencies import ActionCtx, IdentityDep, PageDep, ReaderDep, StoreDep
 from leaseforge_api.field_types import StateName
+from leaseforge_api.jobs.requests import IdempotencyKey
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageResponse
 from leaseforge_api.queues.schemas import (
@@ -120,13 +121,19 @@ async def forgive(
 
 @post("/{name:str}/purge", summary="Purge a queue", **performs(catalog.QUEUE_PURGE))
 async def purge(
-    name: FromPath[str], store: StoreDep, context: ActionCtx, data: JSONBody[PurgeRequest | None] = None
+    name: FromPath[str],
+    store: StoreDep,
+    context: ActionCtx,
+    data: JSONBody[PurgeRequest | None] = None,
+    idempotency_key: IdempotencyKey = None,
 ) -> PurgeResponse:
     """Deletes the queue's ready and held jobs: those that existed at `frozen`, or those that exist now."""
     info = await store.run(get_queue(name))
     frozen = data.frozen if data and data.frozen is not UNSET else QueuePurgeCutoff(info.sequence, info.as_of_ms)
     erase = data is not None and data.erase
-    purged = await purge_queue(context, name, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms, erase=erase)
+    purged = await purge_queue(
+        context, name, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms, erase=erase, idempotency_key=idempotency_key
+    )
     return PurgeResponse(purged.removed, purged.restorable, purged.operation)
 
 

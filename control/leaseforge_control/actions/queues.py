@@ -73,10 +73,18 @@ async def configure_queue(context: ActionContext, name: str, changes: Mapping[st
 
 
 async def purge_queue(
-    context: ActionContext, name: str, *, sequence: int, as_of_ms: int, erase: bool = False
+    context: ActionContext,
+    name: str,
+    *,
+    sequence: int,
+    as_of_ms: int,
+    erase: bool = False,
+    idempotency_key: str | None = None,
 ) -> PurgeResult:
     """Deletes the ready and held jobs that existed at `sequence` and `as_of_ms`."""
     context.authorize(name)
+    if idempotency_key:
+        sequence, as_of_ms = await _pin_cutoff(context, idempotency_key, f"ready {name}", sequence, as_of_ms)
     options = _start_purge(context, f"ready {name} {sequence} {as_of_ms}", erase=erase)
     purged = await context.store.run(
         queue_actions.purge_queue(name, sequence=sequence, as_of_ms=as_of_ms, options=options)
@@ -87,11 +95,21 @@ async def purge_queue(
 
 
 async def purge_dead_jobs(
-    context: ActionContext, queue: str | None, *, before_ms: int | None = None, erase: bool = False
+    context: ActionContext,
+    queue: str | None,
+    *,
+    before_ms: int | None = None,
+    erase: bool = False,
+    idempotency_key: str | None = None,
 ) -> PurgeResult:
     """Deletes jobs that died before `before_ms` (default: now), of one queue or of all."""
     context.authorize(ALL_QUEUES if queue is None else queue)
     infos = await context.store.run(list_queues()) if queue is None else [await context.store.run(get_queue(queue))]
+    if idempotency_key:
+        cutoff_ms = max((info.as_of_ms for info in infos), default=0) + 1
+        if before_ms is not None:
+            cutoff_ms = min(cutoff_ms, before_ms)
+        (before_ms,) = await _pin_cutoff(context, idempotency_key, f"dead {queue}", cutoff_ms)
     options = _start_purge(context, f"dead {queue} {before_ms or uuid.uuid4()}", erase=erase)
     removed = restorable = 0
     context.note(queue=queue, removed=removed)
@@ -114,6 +132,12 @@ def _finish_with_key(context: ActionContext, event: str, queue: str, key: str | 
     fields: dict[str, Any] = {} if key is None else {"key": key}
     context.note(**fields)
     context.finish(event, queue=queue, **fields)
+
+
+async def _pin_cutoff(context: ActionContext, idempotency_key: str, selection: str, *cutoff: int) -> list[int]:
+    """Returns the cutoff of the first purge with this key. The key counts only for its caller and its selection."""
+    request = uuid.uuid5(uuid.NAMESPACE_OID, f"{context.identity.creator}\0{selection}\0{idempotency_key}")
+    return await context.store.run(queue_actions.pin_purge_call(request.hex, cutoff))
 
 
 def _start_purge(context: ActionContext, selection: str, *, erase: bool) -> job_actions.DeleteOptions:

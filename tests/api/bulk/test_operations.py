@@ -303,16 +303,26 @@ async def test_a_selection_by_id_is_frozen_and_acted_on_once(
     assert left == [JobState.READY, JobState.DEAD]
 
 
-async def test_a_run_may_change_the_pace(client: Client, store: Store, operator: dict[str, str]) -> None:
+@pytest.mark.parametrize(
+    ("body", "rate", "limit"),
+    [
+        ({}, 50, 0.2),
+        ({"rate_per_second": 7}, 7, 0.2),
+        ({"stop_at_failure_rate": 0.1}, 50, 0.1),
+        ({"stop_at_failure_rate": None}, 50, None),
+    ],
+)
+async def test_a_run_changes_only_the_pace_that_it_names(client, store, operator, runner, body, rate, limit):
     await kill_many(store, 1)
-    made = await ask(client, operator, "retry", stop_at_failure_rate=0.2)
+    made = await ask(client, operator, "retry", rate_per_second=50, stop_at_failure_rate=0.2)
+    await runner.turn()
     url = f"/api/bulk/{made['id']}/run"
 
-    half = await client.post(url, json={"stop_at_failure_rate": 0.1}, headers=operator)
     wrong = await client.post(url, json={"rate_per_second": 0}, headers=operator)
+    running = (await client.post(url, json=body, headers=operator)).json()
 
-    assert (half.status_code, wrong.status_code) == (400, 400)
-    assert [problem["field"] for problem in half.json()["errors"]] == ["rate_per_second"]
+    assert wrong.status_code == 400
+    assert (running["rate_per_second"], running["stop_at_failure_rate"]) == (rate, limit)
 
 
 async def test_live_jobs_are_cancelled_and_waiting_ones_promoted(

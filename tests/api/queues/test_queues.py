@@ -130,6 +130,32 @@ async def test_a_purge_removes_what_was_shown_and_nothing_that_came_later(
     assert [job["id"] for job in left["items"]] == later
 
 
+async def test_a_repeated_purge_with_an_idempotency_key_spares_newer_jobs(client, admin):
+    async def purge(key):
+        headers = admin | {"Idempotency-Key": key}
+        return (await client.post("/api/queues/mail/purge", json={"erase": True}, headers=headers)).json()
+
+    await enqueue(client, admin, 3)
+    first = await purge("monday")
+    await enqueue(client, admin, 2)
+
+    assert await purge("monday") == first
+    assert (first["removed"], (await purge("tuesday"))["removed"]) == (3, 2)
+
+
+@pytest.mark.parametrize("path", ["/api/dlq/purge", "/api/dlq/purge?queue=mail"])
+async def test_a_repeated_purge_of_dead_jobs_with_an_idempotency_key_spares_newer_ones(client, admin, store, path):
+    async def purge(key):
+        return (await client.post(path, json={"erase": True}, headers=admin | {"Idempotency-Key": key})).json()
+
+    await kill_job(store, "mail")
+    first = await purge("monday")
+    await kill_job(store, "mail")
+
+    assert await purge("monday") == first
+    assert (first["removed"], (await purge("tuesday"))["removed"]) == (1, 1)
+
+
 async def test_a_purge_without_a_moment_removes_what_is_ready_now(
     client: Client, admin: dict[str, str], store: Store
 ) -> None:

@@ -4,7 +4,8 @@ A function that ends in `_call` runs one script. The others check their argument
 Each waits for a replica, so that a failover does not undo it.
 """
 
-from collections.abc import Mapping
+import json
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -18,6 +19,7 @@ from leaseforge.model.errors import (
     QueueNotFound,
 )
 from leaseforge.model.jobs import ResultCode
+from leaseforge.model.keys import SYSTEM
 from leaseforge.model.mistakes import warn
 from leaseforge.model.names import check_queue_name
 from leaseforge.model.queue_limits import LIMIT_NAMES, check_limits
@@ -111,6 +113,12 @@ def purge_dead_call(
         (("before_ms", before_ms), ("limit", limits.CHUNK), *options.args(), ("skip", skip)),
         tuple,
     )
+
+
+def pin_purge_call(request: str, cutoff: Sequence[int]) -> Call[list[int]]:
+    """Returns the cutoff that this purge request had first, within 24 hours."""
+    args = (("request", request), ("cutoff", json.dumps(cutoff)))
+    return replicated(script_call("pin_purge", SYSTEM, args, json.loads))
 
 
 def check_pause_end(until_ms: int, now_ms: int) -> None:

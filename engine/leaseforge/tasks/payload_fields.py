@@ -30,15 +30,15 @@ _MODEL_CONVERSIONS = ("strip_whitespace", "to_lower", "to_upper")
 class _Probe:
     """Stands for a part of the payload. It records each field that is read, and allows nothing else."""
 
-    def __init__(self, reads: list[str], depth: int = 0) -> None:
-        self._state = reads, depth
+    def __init__(self, reads: list[str], path: tuple[str, ...] = ()) -> None:
+        self._state = reads, path
 
     def __getattr__(self, name: str) -> _Probe:
-        reads, depth = self._state
-        if type(name) is not str or depth != len(reads):
+        reads, path = self._state
+        if type(name) is not str:
             raise TypeError
         reads.append(name)
-        return _Probe(reads, depth + 1)
+        return _Probe(reads, (*path, name))
 
     def _refuse(self, *_: object) -> NoReturn:
         raise TypeError
@@ -48,28 +48,46 @@ class _Probe:
 
 
 def trace_path(function: object) -> list[str] | None:
-    """Returns the fields through which a function of one parameter reaches its result. None for any other function.
+    """Returns the fields through which a function of the payload reaches its result. None for any other function."""
+    reads: list[str] = []
+    path = _trace(function, reads, _Probe(reads))
+    return path if path == reads else None
+
+
+def trace_argument(function: object, names: Sequence[str]) -> list[str] | None:
+    """Like `trace_path`, for a function of these arguments. The path starts with the name of one of them."""
+
+    def trace(constants: dict[str, object]) -> list[str] | None:
+        reads: list[str] = []
+        path = _trace(function, reads, **{name: _Probe(reads, (name,)) for name in names} | constants)
+        return path if path and path[1:] == reads else None
+
+    if (path := trace({})) is None:
+        return None
+    # A probe does not notice `is`, as in `"vip" if urgent is True else shop`.
+    others = [name for name in names if name != path[0]]
+    groups = [others, *([name] for name in others)]
+    is_independent = all(
+        trace(dict.fromkeys(group, value)) == path for group in groups for value in (None, True, False)
+    )
+    return path if is_independent else None
+
+
+def _trace(function: object, reads: list[str], /, *args: object, **kwargs: object) -> list[str] | None:
+    """Returns the path of the probe that the function returns.
 
     It calls a copy that has no globals, builtins or closure, and so no effects.
     """
-    reads: list[str] = []
     names: Sequence[str] = ()
     try:
-        if isinstance(function, attrgetter | itemgetter):
-            result = function(_Probe(reads))
-        elif isinstance(function, FunctionType):
-            code = function.__code__
-            if code.co_argcount + code.co_kwonlyargcount != 1:
-                return None
-            names, is_keyword = code.co_names, code.co_kwonlyargcount == 1
-            copy = FunctionType(code, {"__builtins__": {}})
-            result = copy(**{code.co_varnames[0]: _Probe(reads)}) if is_keyword else copy(_Probe(reads))
-        else:
+        if isinstance(function, FunctionType):
+            names, function = function.__code__.co_names, FunctionType(function.__code__, {"__builtins__": {}})
+        elif not isinstance(function, attrgetter | itemgetter):
             return None
+        result = function(*args, **kwargs)
     except Exception:  # it does more than reading fields
         return None
-    is_last_read = type(result) is _Probe and result._state[1] == len(reads)
-    return reads if is_last_read and set(names) <= set(reads) else None
+    return list(result._state[1]) if type(result) is _Probe and set(names) <= set(reads) else None
 
 
 def describe_field(annotation: Any, path: Sequence[str]) -> Computed:

@@ -158,3 +158,25 @@ def test_argument_is_read_by_its_name_or_has_its_default():
     assert options.key.read(b'{"order": {"customer": "acme"}}') == "acme"
     assert options.unique.read(b"null") == "free"
     assert options.cost.paths == ()
+
+
+@pytest.mark.parametrize(
+    ("function", "value"),
+    [
+        (lambda shop, sku: shop, "acme"),
+        (lambda shop, *, sku: sku, 7),
+        (lambda shop, sku, order, urgent: order.customer, "ada"),
+        (lambda shop, order: (order.customer, shop)[1], None),
+        (lambda shop, sku: shop if sku else "none", None),
+        (lambda shop, urgent: "vip" if urgent is True else shop, None),
+        (lambda shop, order, sku: "guest" if order is None and sku is not None else shop, None),
+    ],
+)
+def test_function_of_several_arguments_is_published_if_it_returns_one_unchanged(function, value):
+    @task(key=function, unique=function, cost=function)
+    def restock(shop: str, sku: int, order: Order | None, urgent: bool = False) -> None: ...
+
+    restock.prepare()
+    options, payload = describe_task(restock), b'{"shop": "acme", "sku": 7, "order": {"customer": "ada"}}'
+
+    assert [each.read(payload) for each in (options.key, options.unique, options.cost)] == [value] * 3

@@ -11,11 +11,10 @@ from typing import Any
 
 from leaseforge.model.annotations import MISSING
 from leaseforge.model.retry_policy import Continue
+lazy from leaseforge.tasks.context import Context
 
 POSITIONAL = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
-_CONTEXT_NAME = re.compile(r"ctx|context|^_", re.IGNORECASE)
 _USUAL_CONTEXT_NAME = re.compile(r"_*(\w*ctx|context)?", re.IGNORECASE)
-_POSSIBLE_CONTEXT_TYPE = re.compile(r"ctx|context|^(typing\.)?Any$|^(<class ')?object\b", re.IGNORECASE)
 
 
 def read_signature(function: Callable[..., Any]) -> inspect.Signature:
@@ -44,17 +43,35 @@ def is_decorated(function: Callable[..., Any]) -> bool:
     return hasattr(function, "__wrapped__")
 
 
-def context_parameter(signature: inspect.Signature) -> inspect.Parameter | None:
-    """Returns the first parameter if its name or annotation makes it the context."""
+def takes_context(function: Callable[..., Any], signature: inspect.Signature) -> bool:
+    """Returns whether the first parameter is annotated as Context, is named `ctx`, or is untyped with a usual name."""
     first = next(iter(signature.parameters.values()), None)
     if first is None or first.kind not in POSITIONAL:
-        return None
-    return first if _CONTEXT_NAME.search(first.name) or has_context_annotation(first) else None
+        return False
+    if first.name == "ctx":
+        return True
+    if first.annotation in (first.empty, Any, object, "Any", "typing.Any", "object"):
+        return _USUAL_CONTEXT_NAME.fullmatch(first.name) is not None
+    return has_context_annotation(function, first)
 
 
-def has_context_annotation(parameter: inspect.Parameter) -> bool:
-    """Compares text, because a module may import Context for type checkers only."""
-    return re.search(r"\bContext\b", str(parameter.annotation)) is not None
+def has_context_annotation(function: Callable[..., Any], parameter: inspect.Parameter) -> bool:
+    """Returns whether the annotation is our Context. One that cannot be resolved counts by its text."""
+    try:
+        return _is_context(resolve_annotation(function, parameter.annotation))
+    except Exception:  # a module may import Context for type checkers only, or define its state further down
+        return re.search(r"\bContext\b", str(parameter.annotation)) is not None
+
+
+def _is_context(annotation: Any) -> bool:
+    origin, arguments = typing.get_origin(annotation) or annotation, typing.get_args(annotation)
+    if isinstance(origin, typing.TypeAliasType):
+        return _is_context(origin.__value__)
+    if origin is typing.Annotated:
+        return _is_context(arguments[0])
+    if origin is UnionType:
+        return any(map(_is_context, arguments))
+    return isinstance(origin, type) and issubclass(origin, Context)
 
 
 def check_not_method(signature: inspect.Signature) -> None:
@@ -63,13 +80,6 @@ def check_not_method(signature: inspect.Signature) -> None:
         raise TypeError(
             f"must be a function, not a method. Remove `{first}`, and call current_context() for the running job"
         )
-
-
-def looks_like_data(context: inspect.Parameter) -> bool:
-    """Returns whether the author probably meant this context parameter as an argument, as in `template_context`."""
-    if context.annotation is context.empty or context.name == "ctx":
-        return not _USUAL_CONTEXT_NAME.fullmatch(context.name)
-    return not _POSSIBLE_CONTEXT_TYPE.search(str(context.annotation))
 
 
 def payload_parameter(signature: inspect.Signature, *, has_decorator: bool) -> inspect.Parameter | None:

@@ -2,15 +2,15 @@
 
 import asyncio
 import contextvars
+import decimal
 import functools
 import pickle
 import threading
-import warnings
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import date
 from pathlib import Path, PurePosixPath
-from typing import Any
+from typing import Annotated, Any
 from uuid import UUID
 
 import msgspec
@@ -276,34 +276,48 @@ def test_the_default_of_a_payload_applies(annotation: Any, payload: Any, expecte
     assert run_task(task(clean), *payload).result == expected
 
 
+type ShopContext = Context[Seat]
+
+
 @pytest.mark.parametrize(
-    ("parameters", "context", "takes_context", "warns"),
+    ("parameters", "context", "takes_context"),
     [
-        ("ctx", None, True, False),
-        ("_", None, True, False),
-        ("context: object, payload", None, True, False),
-        ("run: 'Context', payload", None, True, False),
-        ("ctx: 'ShopCtx'", None, True, False),
-        ("template_context: dict, name", None, True, True),
-        ("context: dict", None, True, True),
-        ("_id, name", None, True, True),
-        ("template_context: dict, name", False, False, False),
-        ("job, payload", True, True, False),
-        ("name, ctx", None, False, False),
-        ("*, context", None, False, False),
+        ("ctx", None, True),
+        ("ctx: 'ShopCtx'", None, True),
+        ("_", None, True),
+        ("job_ctx, payload", None, True),
+        ("context: object, payload", None, True),
+        ("run: Context, payload", None, True),
+        ("run: 'Context[LaterState]', payload", None, True),
+        ("run: 'ShopContext', payload", None, True),
+        ("run: Annotated[Context[Seat] | None, 'note']", None, True),
+        ("job, payload", True, True),
+        ("context: str", None, False),
+        ("context: Seat, name", None, False),
+        ("context: TenantContext", None, False),
+        ("context: decimal.Context", None, False),
+        ("template_context, name", None, False),
+        ("_id: str", None, False),
+        ("_id, name", None, False),
+        ("context, name", False, False),
+        ("name, ctx", None, False),
+        ("*, context", None, False),
     ],
 )
-def test_the_first_parameter_decides_the_kind(parameters: str, context: Any, takes_context: bool, warns: bool) -> None:
-    scope: dict[str, Any] = {}
+def test_the_first_parameter_decides_the_kind(parameters: str, context: Any, takes_context: bool) -> None:
+    scope = globals() | {"decimal": decimal, "Annotated": Annotated}
     exec(f"def render({parameters}): ...", scope)
 
-    with warnings.catch_warnings(record=True, action="always") as caught:
-        created = task(context=context)(scope["render"])
+    assert isinstance(task(context=context)(scope["render"]), FunctionTask) is not takes_context
 
-    assert isinstance(created, FunctionTask) is not takes_context
-    assert [(warning.filename, "context=False" in str(warning.message)) for warning in caught] == [
-        (__file__, True)
-    ] * warns
+
+def test_an_argument_named_context_gets_its_value() -> None:
+    @task
+    def summarise(context: str) -> str:
+        return f"Summarise: {context}"
+
+    assert run_task(summarise.job("a text")).result == "Summarise: a text"
+    assert run_task(summarise, {"context": "a text"}).result == "Summarise: a text"
 
 
 def report() -> str:

@@ -71,6 +71,7 @@ handle: Any = JobHandle("id", "default", True)
         (lambda: any_task(name="ask", cost=lambda p: 1)(lambda prompt: 1), TaskError, "lambda prompt: len(prompt)"),
         (lambda: fetch.job(Report()), BadInput, "Report is not supported: use an id"),
         (lambda: store.job(data=1), BadInput, "data: is the payload: pass it by position"),
+        (lambda: any_task(name="a")(lambda _job, data: 1).job(1), BadInput, "annotate it as leaseforge.Context"),
         (lambda: task(bound), TaskError, "Remove `self`"),
         (lambda: task(Report.build), TaskError, "Remove `self`"),
         (lambda: task(vars(Report)["create"]), TaskError, "Remove `cls`"),

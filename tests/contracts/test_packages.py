@@ -58,6 +58,11 @@ def test_documents_install_only_extras_that_exist() -> None:
     assert set(",".join(extras).split(",")) <= PROJECT["optional-dependencies"].keys()
 
 
+def test_make_run_and_every_server_can_send_alerts() -> None:
+    assert any(line.startswith("apprise") for line in PROJECT["optional-dependencies"]["server"])
+    assert "\napprise==" in (ROOT / "deploy/locks/run.lock").read_text("utf-8")
+
+
 def test_wheels_and_images_have_the_version_of_the_project() -> None:
     found = [(path, version) for path, text in texts().items() for version in VERSION.findall(text)]
     outdated = [path for path, version in found if version != PROJECT["version"]]

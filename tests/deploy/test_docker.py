@@ -137,9 +137,7 @@ def test_a_lock_of_an_image_holds_what_the_tests_run_on(name: str) -> None:
     assert name == "build" or of_image.keys() <= of_tests.keys()
 
 
-@pytest.mark.parametrize(
-    ("name", "extras"), [("server", ["server", "grpc", "otel", "postgres", "alerts"]), ("worker", ["otel"])]
-)
+@pytest.mark.parametrize(("name", "extras"), [("server", ["server", "grpc", "otel", "postgres"]), ("worker", ["otel"])])
 def test_a_lock_of_an_image_holds_everything_the_project_asks_for(name: str, extras: list[str]) -> None:
     asked = [*PROJECT["dependencies"], *(line for extra in extras for line in PROJECT["optional-dependencies"][extra])]
 

@@ -7,6 +7,8 @@ could publish malicious code under it.
 import json
 import os
 import shlex
+import sys
+from importlib.util import find_spec
 from urllib.parse import unquote, urlsplit
 lazy from importlib.metadata import distribution  # slow to import, and rarely needed
 
@@ -18,8 +20,17 @@ UNKNOWN_SOURCE = "/path/to/clone"
 def install_command(extra: str) -> str:
     """Returns the command that installs an extra from the folder, wheel or URL that Leaseforge came from."""
     installed = distribution(PACKAGE)
-    pip = "uv pip" if (installed.read_text("INSTALLER") or "").strip() == "uv" else "pip"
-    return f"{pip} install {shlex.join(_arguments(installed.read_text('direct_url.json'), extra))}"
+    installer = (installed.read_text("INSTALLER") or "").strip()
+    return shlex.join([*_command(installer), *_arguments(installed.read_text("direct_url.json"), extra)])
+
+
+def _command(installer: str) -> list[str]:
+    """Names this interpreter, because its environment may not be activated."""
+    if find_spec("pip"):
+        return [sys.executable, "-m", "pip", "install"]
+    if installer == "uv":
+        return ["uv", "pip", "install", "--python", sys.executable]
+    return ["pip", "--python", sys.executable, "install"]
 
 
 def _arguments(direct_url: str | None, extra: str) -> list[str]:

@@ -34,6 +34,7 @@ async def import_jobs(data: JSONBody[ImportRequest], context: ActionCtx) -> Enqu
     """Enqueues the jobs under new ids that derive from the old ones.
 
     A job that was imported before is a duplicate. It is refused if it differs from the job that has its id.
+    A job with `has_steps` is invalid, because its finished steps would run again.
     """
 
     def convert(index: int, job: ExportedJob) -> NewJob:

@@ -20,10 +20,11 @@ _MAX_NAMES = 10
 
 
 class _Status(msgspec.Struct, frozen=True):
-    """The fields of an export that show what a job was waiting for. Older exports lack `waits_for`."""
+    """The fields of an export that show whether a job has run, and what it waited for. Older ones lack `waits_for`."""
 
     state: str | None = None
     attempts: int | None = None
+    replays: int | None = None
     scheduled_at: Annotated[datetime, msgspec.Meta(tz=True)] | None = None
     waits_for: str | msgspec.UnsetType | None = msgspec.UNSET
 
@@ -32,7 +33,7 @@ _KNOWN_FIELDS = frozenset(
     (
         *ExportedJob.__struct_fields__,
         *_Status.__struct_fields__,
-        *("failures", "recoveries", "replays", "created_at", "started_at", "finished_at", "worker", "created_by"),
+        *("failures", "recoveries", "created_at", "started_at", "finished_at", "worker", "created_by"),
         *("reason", "error_kind", "error_message", "result", "result_base64", "result_masked"),
     )
 )
@@ -94,7 +95,9 @@ def read_job(text: str, warn: Callable[[str], None]) -> ExportedJob | None:
         raise BadInput([FieldProblem("not an exported job", problem)]) from error
     if job.expires_at and not is_future(job.expires_at):
         warn("the job has expired and will not run")
-    return msgspec.structs.replace(job, due_at=_choose_start(job, status, warn))
+    # Without `has_steps`, any job that has run may have steps. A replay resets its attempts.
+    has_steps = job.has_steps if "has_steps" in fields else bool(status.attempts or status.replays)
+    return msgspec.structs.replace(job, due_at=_choose_start(job, status, warn), has_steps=has_steps)
 
 
 def is_future(time: datetime | None) -> bool:

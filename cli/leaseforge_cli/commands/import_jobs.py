@@ -19,13 +19,15 @@ from leaseforge_cli.api_client.files import open_input, read_lines
 from leaseforge_cli.api_client.output import progress_bar
 from leaseforge_cli.commands.import_file import MAX_LINE_LENGTH, is_future, read_job, read_objects
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
-from leaseforge_control.jobs.exported_job import DELETED_BEFORE, ExportedJob, import_job
+from leaseforge_control.jobs.exported_job import DELETED_BEFORE, NO_LONGER_STORED, ExportedJob, import_job
 
 MAX_PROBLEMS = 20
 """Invalid lines that are named, and lines that are named for each warning."""
 _MAX_KINDS_OF_WARNINGS = 100
 _IDS_IN_COMMAND = 100
 _REQUEST_BYTES = 4 * 1024 * 1024
+_GONE = "gone"
+_SKIPPED = {ResultCode.DUPLICATE: "imported before", _GONE: "skipped and no longer stored"}
 _ADVICE: dict[int, str] = {
     ExitCode.NOT_PERMITTED: "use a token that may enqueue these jobs, or remove their lines",
     ExitCode.NOT_LOGGED_IN: "then run the command again",
@@ -36,7 +38,8 @@ _ADVICE: dict[int, str] = {
 @click.command("import")
 @click.argument("file", metavar="FILE | -")
 @click.option("--skip-masked", is_flag=True, help="leave out jobs with masked secrets")
-def import_jobs(file: str, skip_masked: bool) -> int:
+@click.option("--repeat-steps", is_flag=True, help="also import jobs with steps, and run their finished steps again")
+def import_jobs(file: str, skip_masked: bool, repeat_steps: bool) -> int:
     """Enqueue the jobs of an export again. Export them in the console as "JSON Lines with payloads".
 
     If a line is invalid, nothing is imported. Jobs get new ids that derive from the old ones, so you can repeat an
@@ -44,17 +47,18 @@ def import_jobs(file: str, skip_masked: bool) -> int:
     """
     # Standard input can be read only once, and an export can be larger than the memory.
     with api_client() as client, open_input(file) as source, tempfile.TemporaryFile() as checked:
-        total = _check_lines(read_lines(source, max_length=MAX_LINE_LENGTH), checked, skip_masked=skip_masked)
+        lines = read_lines(source, max_length=MAX_LINE_LENGTH)
+        total = _check_lines(lines, checked, skip_masked=skip_masked, repeat_steps=repeat_steps)
         if not total:
             raise CommandFailed("the file has no jobs to import", ExitCode.USAGE)
         checked.seek(0)
         outcomes = _send_jobs(client, checked, total)
-    repeated = f"; {outcomes[ResultCode.DUPLICATE]:,} imported before" if outcomes[ResultCode.DUPLICATE] else ""
-    click.echo(f"imported {outcomes[ResultCode.CREATED]:,} of {plural(total, 'job')}{repeated}")
+    skipped = "".join(f"; {outcomes[kind]:,} {text}" for kind, text in _SKIPPED.items() if outcomes[kind])
+    click.echo(f"imported {outcomes[ResultCode.CREATED]:,} of {plural(total, 'job')}{skipped}")
     return ExitCode.CONFLICT if outcomes[ResultCode.REFUSED] else ExitCode.OK
 
 
-def _check_lines(lines: Iterable[str], checked: IO[bytes], *, skip_masked: bool) -> int:
+def _check_lines(lines: Iterable[str], checked: IO[bytes], *, skip_masked: bool, repeat_steps: bool) -> int:
     """Writes each job to `checked`, after its line number and `order`. Returns their count. Raises CommandFailed."""
     total = invalid = 0
     advice = ""
@@ -67,6 +71,8 @@ def _check_lines(lines: Iterable[str], checked: IO[bytes], *, skip_masked: bool)
             if skip_masked and job.is_masked:
                 _report(number, f"skipped: {'the payload' if job.has_masked_payload else 'a tag'} is masked")
                 continue
+            if repeat_steps:
+                job = msgspec.structs.replace(job, has_steps=False)
             import_job(job, created_by=None)
         except BadInput as error:
             invalid += 1
@@ -99,7 +105,7 @@ def _send_jobs(client: ApiClient, checked: IO[bytes], total: int) -> Counter[str
                 advice = f": {_ADVICE[error.code]}" if error.code in _ADVICE else ""
                 raise CommandFailed(f"{error}; {done}{advice}", error.code) from error
             for (number, job), result in zip(jobs.items(), results, strict=True):
-                outcomes[result["outcome"]] += 1
+                outcomes[_GONE if result["detail"] == NO_LONGER_STORED else result["outcome"]] += 1
                 if result["detail"]:
                     _report(number, f"not imported: {result['detail']}")
                 if result["detail"] == DELETED_BEFORE:

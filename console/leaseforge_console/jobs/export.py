@@ -51,7 +51,12 @@ _CHOICES = {
     "excel-semicolons": FormatChoice(
         "CSV for Excel (semicolons)", "If your Excel uses a decimal comma.", Format.CSV, "semicolons"
     ),
-    "jsonl": FormatChoice("JSON Lines", "With payloads, “leaseforge jobs import FILE” can read it.", Format.JSONL),
+    "jsonl": FormatChoice(
+        "JSON Lines",
+        "With payloads, “leaseforge jobs import FILE” can read it. Imported jobs run at once, also dead ones. "
+        "Scheduled jobs keep their time. Finished steps are not exported.",
+        Format.JSONL,
+    ),
 }
 
 

@@ -14,7 +14,7 @@ from leaseforge_auth.access.jobs import is_creator, may_read_payload
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.enqueue import enqueue_jobs
 from leaseforge_control.actions.task_access import authorize_jobs
-from leaseforge_control.jobs.exported_job import DELETED_BEFORE
+from leaseforge_control.jobs.exported_job import DELETED_BEFORE, NO_LONGER_STORED
 from leaseforge_control.jobs.offload import run_sized
 from leaseforge_control.masking import shown
 
@@ -45,33 +45,35 @@ async def import_jobs(context: ActionContext, jobs: Sequence[NewJob]) -> list[Im
                 results[position] = await _compare(context, jobs[position], stored)
     new_jobs = [jobs[first] for first, *_ in positions.values()]
     answers = await enqueue_jobs(context, new_jobs) if new_jobs else ()
-    deleted = await _find_deleted(context.store, [each.id for each in answers if each.answer is ResultCode.DUPLICATE])
+    states = await _read_states(context.store, [each.id for each in answers if each.answer is ResultCode.DUPLICATE])
     for job, enqueued in zip(new_jobs, answers, strict=True):
         first, *copies = positions[job.id]
-        results[first] = _describe(job, enqueued, is_deleted=(job.queue, job.id) in deleted)
+        results[first] = _describe(job, enqueued, states.get((job.queue, job.id)))
         for position in copies:
             is_refused = results[first].outcome is ResultCode.REFUSED
             results[position] = results[first] if is_refused else await _compare(context, jobs[position], job)
     return [results[position] for position in range(len(jobs))]
 
 
-async def _find_deleted(store: Store, ids: Sequence[str]) -> set[tuple[str, str]]:
-    """Returns queue and id of the deleted jobs. Their idempotency keys still make an import a duplicate."""
+async def _read_states(store: Store, ids: Sequence[str]) -> dict[tuple[str, str], JobState]:
+    """Returns the states by queue and id. The idempotency key of a deleted or removed job still makes a duplicate."""
     if not ids:
-        return set()
-    query = JobQuery().narrow(id=ids, state=JobState.DELETED)
+        return {}
+    query = JobQuery().narrow(id=ids, state=JobState)
     pages = export_jobs(store, query, with_content=False, limit=2 * len(ids))
-    return {(job.queue, job.id) async for jobs in pages for job in jobs}
+    return {(job.queue, job.id): job.state async for jobs in pages for job in jobs}
 
 
-def _describe(job: NewJob, enqueued: Enqueued, *, is_deleted: bool) -> ImportResult:
+def _describe(job: NewJob, enqueued: Enqueued, state: JobState | None) -> ImportResult:
     if enqueued.answer is ResultCode.REFUSED:
         detail = f"it was imported with other content in the last 24 h; {_ADVICE}"
         return ImportResult(enqueued.id, ResultCode.REFUSED, detail)
     if enqueued.id != job.id:
         return ImportResult(enqueued.id, ResultCode.REFUSED, f"the unfinished job {enqueued.id} has its unique key")
-    if is_deleted:
+    if state is JobState.DELETED:
         return ImportResult(job.id, ResultCode.REFUSED, DELETED_BEFORE)
+    if state is None and enqueued.answer is ResultCode.DUPLICATE:
+        return ImportResult(job.id, ResultCode.DUPLICATE, NO_LONGER_STORED)
     return ImportResult(enqueued.id, enqueued.answer)
 
 

@@ -150,12 +150,47 @@ def test_the_new_id_is_the_same_in_every_release():
     assert imported_id("0a1b3010-0789-412a-8cd1-2afe4b10e9d8") == "9a0dfd27-07b5-5039-9dcf-c45daa6faf67"
 
 
-def test_a_job_that_is_gone_is_not_imported_again(run):
+def test_a_job_that_is_gone_is_named_and_not_imported_again(run):
     old_id = str(uuid4())
-    run("jobs", "import", "-", stdin=line(id=old_id).encode())
+    lines = [line(), line(id=old_id)]
+    import_lines(run, *lines)
     assert run("jobs", "delete", "--erase", "--yes", imported_id(old_id)).code == 0
 
-    assert "1 imported before" in run("jobs", "import", "-", stdin=line(id=old_id).encode()).out
+    again = import_lines(run, *lines)
+
+    assert (again.code, again.out) == (0, "imported 0 of 2 jobs; 1 imported before; 1 skipped and no longer stored\n")
+    [message] = again.err.splitlines()
+    assert message.startswith("line 2: not imported: it was imported in the last 24 h, and that job is no longer")
+
+
+async def test_a_job_with_steps_is_imported_only_on_request(run, api):
+    with LiveQueue(api.redis_url, "cli.steps") as queue:
+        suspend(queue, workflow := start(queue), StepKind.SLEEP)
+        queue.settle(plain := start(queue), Outcome.FAIL, max_attempts=1)
+    content = await export(api.redis_url, "cli.steps")
+
+    refused = run("jobs", "import", "-", stdin=content)
+    repeated = run("jobs", "import", "--repeat-steps", "-", stdin=content)
+
+    jobs = map(json.loads, content.splitlines())
+    assert {job["id"]: job["has_steps"] for job in jobs} == {workflow.id: True, plain.id: False}
+    assert refused.code == ExitCode.USAGE
+    assert all(text in refused.err for text in ("1 invalid line", "Restore and Retry", "--repeat-steps"))
+    assert (repeated.code, repeated.out) == (0, "imported 2 of 2 jobs\n")
+
+
+@pytest.mark.parametrize(
+    ("fields", "code"),
+    [
+        ({"attempts": 1, "reason": "bad_payload"}, ExitCode.USAGE),
+        ({"attempts": 0, "replays": 1}, ExitCode.USAGE),
+        ({"attempts": 0, "replays": 0}, ExitCode.OK),
+    ],
+)
+def test_without_has_steps_a_job_that_has_run_is_refused(run, fields, code):
+    ran = import_lines(run, line(**fields))
+
+    assert (ran.code, "--repeat-steps" in ran.err) == (code, code == ExitCode.USAGE)
 
 
 @pytest.mark.parametrize(
@@ -229,8 +264,8 @@ def test_jobs_that_are_left_out_are_named_by_their_lines(run, api_store):
     ]
 
 
-def import_lines(run, *lines):
-    return run("jobs", "import", "-", stdin="".join(lines).encode())
+def import_lines(run, *lines, options=()):
+    return run("jobs", "import", *options, "-", stdin="".join(lines).encode())
 
 
 def fill_with_every_state(queue):
@@ -266,7 +301,7 @@ async def test_a_job_keeps_its_time_to_start_but_not_the_deadline_of_its_wait(ru
         ids = fill_with_every_state(queue)
         old = {name: queue.run(get_job(job_id, with_deleted=True)) for name, job_id in ids.items()}
 
-        ran = run("jobs", "import", "-", stdin=await export(api.redis_url, queue.name))
+        ran = run("jobs", "import", "--repeat-steps", "-", stdin=await export(api.redis_url, queue.name))
 
         due = {name: queue.job(imported_id(job_id)).due_at for name, job_id in ids.items()}
     assert {job.state for job in old.values()} == set(JobState)
@@ -302,7 +337,7 @@ async def test_a_job_keeps_its_time_to_start_but_not_the_deadline_of_its_wait(ru
 def test_older_and_edited_lines_say_what_happens(run, api_store, fields, state, message):
     old_id = str(uuid4())
 
-    ran = import_lines(run, line(id=old_id, **fields))
+    ran = import_lines(run, line(id=old_id, **fields), options=["--repeat-steps"])
 
     assert (ran.code, api_store.run(get_job(imported_id(old_id))).state) == (0, state)
     assert message in ran.err

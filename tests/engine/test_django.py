@@ -173,6 +173,16 @@ def test_missing_argument_of_a_key_is_named(tasks: Any) -> None:
         tasks.reindex.enqueue()
 
 
+def test_key_is_never_taken_from_an_argument_that_a_decorator_may_shift(tasks: Any, backend: Backend) -> None:
+    backend.client.run(publish(Adapter(tasks.sync).task))
+
+    with pytest.raises(BadInput, match=r"unique needs `shop`.*by keyword"):
+        tasks.sync.enqueue("acme", "t0p")
+    with pytest.raises(BadInput, match=r"takes it from `kwargs\.shop`"):
+        backend.client.enqueue(tasks.sync.module_path, {"args": ["acme", "t0p"]})
+    assert task_job(tasks.sync, shop="acme", token="t0p").search == ("shop:acme",)
+
+
 def test_debounced_calls_share_the_first_job(tasks: Any, backend: Backend) -> None:
     first, other = tasks.reindex.enqueue(1), tasks.reindex.enqueue(2)
 

@@ -11,6 +11,8 @@ from typing import Any
 from leaseforge.common.text import truncate
 
 MASK = "[masked]"
+UNNAMED_FIELD = "$args"
+"""The field of a payload for arguments whose names are unknown. Any of them can be a secret."""
 _SHORT_NAME = 64
 _NOT_A_WORD = re.compile(r"[^a-z0-9]")
 _SECRET = re.compile(
@@ -58,7 +60,7 @@ def item_name(list_name: str, previous: Any) -> str:
 def _classify_name(name: str) -> tuple[bool, bool]:
     """Returns whether the name is one of a secret, and whether it contains "token"."""
     word = _ABOUT_TOKENS.sub("", _NOT_A_WORD.sub("", name.lower()))
-    return _SECRET.search(word) is not None, "token" in word
+    return name == UNNAMED_FIELD or _SECRET.search(word) is not None, "token" in word
 
 
 _classify_short_name = lru_cache(4096)(_classify_name)

@@ -4,7 +4,7 @@ import inspect
 import re
 import typing
 from annotationlib import Format
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from functools import partial
 from types import SimpleNamespace, UnionType
 from typing import Any
@@ -41,6 +41,14 @@ def is_decorated(function: Callable[..., Any]) -> bool:
     while isinstance(function, partial):
         function = function.func
     return hasattr(function, "__wrapped__")
+
+
+def fills_positions(signature: inspect.Signature, count: int, keywords: Container[str]) -> bool:
+    """Returns whether `count` positional values fit the signature. If not, a decorator supplies or takes some."""
+    parameters = signature.parameters.values()
+    free = [p for p in parameters if p.kind in POSITIONAL and p.name not in keywords]
+    has_room = count <= len(free) or any(p.kind is p.VAR_POSITIONAL for p in parameters)
+    return has_room and count >= sum(p.default is p.empty for p in free)
 
 
 def takes_context(function: Callable[..., Any], signature: inspect.Signature) -> bool:

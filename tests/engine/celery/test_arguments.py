@@ -1,10 +1,13 @@
 """Arguments keep their places, and repeated calls keep the payloads of 1.0.0."""
 
+from functools import wraps
 from typing import Annotated
 
 import pytest
 
 from leaseforge.celery import Celery
+from leaseforge.testing import run_task
+from leaseforge_control.masking import masked_json
 from tests.engine.celery.support import run_jobs
 
 
@@ -97,3 +100,55 @@ def test_send_task_runs_the_eager_task_of_another_application(app, client):
     Celery("images", task_always_eager=True).task(name="process", queue="gpu")(lambda image: image)
 
     assert app.send_task("process", kwargs={"image": 7}).result == 7
+
+
+def with_session(function):
+    return wraps(function)(lambda *args, session="new", **kwargs: function(session, *args, **kwargs))
+
+
+def in_tenant(function):
+    return wraps(function)(lambda tenant, *args: function(*args))
+
+
+@pytest.mark.parametrize(
+    ("decorator", "args", "kwargs", "shown"),
+    [
+        (with_session, ["acme", "t0p"], {}, {"$args": "[masked]"}),
+        (with_session, ["acme"], {"token": "t0p"}, {"$args": "[masked]", "token": "[masked]"}),
+        (with_session, ["acme"], {"session": "s", "x": 1}, {"$args": "[masked]", "session": "s", "x": 1}),
+        (with_session, [], {"shop": "acme", "token": "t0p"}, {"shop": "acme", "token": "[masked]"}),
+        (in_tenant, ["eu", "s", "acme", "t0p"], {}, {"$args": "[masked]"}),
+        (
+            lambda f: wraps(f)(lambda *a: f(*a)),
+            ["s", "a", "t0p"],
+            {},
+            {"session": "s", "shop": "a", "token": "[masked]"},
+        ),
+    ],
+)
+def test_decorated_task_stores_a_name_only_if_it_is_certain(app, decorator, args, kwargs, shown):
+    @app.task(name="sync")
+    @decorator
+    def sync(session, shop, token): ...
+
+    job = sync.s(*args, **kwargs).job()
+
+    assert {name: value for name, value in masked_json(job.payload).items() if name != "$leaseforge"} == shown
+    assert sync.caller.parameters.read_call(job.payload)[:2] == (args, kwargs)
+
+
+@pytest.mark.parametrize("option", ["key", "unique"])
+def test_key_refuses_a_call_whose_names_are_not_certain(app, option):
+    sync = app.task(name="sync", **{option: lambda shop: shop})(with_session(lambda session, shop, token: token))
+
+    with pytest.raises(TypeError, match=f"{option} needs `shop`.*by keyword"):
+        sync.delay("acme", "t0p")
+    job = sync.s(shop="acme", token="t0p").job()
+
+    assert ((job.key or job.unique_key).removeprefix("sync:"), run_task(job).result) == ("acme", "t0p")
+
+
+def test_stored_job_with_names_and_further_arguments_still_runs(app):
+    crawl = app.task(name="crawl")(in_tenant(lambda page: page))
+
+    assert run_task(crawl.leaseforge_task, {"page": "eu", "$args": [2], "$leaseforge": {"args": 2}}).result == 2

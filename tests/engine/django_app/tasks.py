@@ -186,3 +186,14 @@ def report(*, context: TaskContext) -> int:
 @task()
 def launch(rocket: str, **settings: int) -> None:
     pass
+
+
+def with_session(function: Any) -> Any:
+    return wraps(function)(lambda *args, **kwargs: function("session", *args, **kwargs))
+
+
+@task_options(unique=lambda shop: shop, search=["shop"])
+@task()
+@with_session
+def sync(session: str, shop: str, token: str) -> None:
+    pass

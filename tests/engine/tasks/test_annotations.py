@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import Enum
 from pathlib import Path
-from typing import Any, Final, TypedDict
+from typing import Final, TypedDict
 from uuid import UUID
 
 import msgspec
@@ -216,13 +216,11 @@ def nothing(function):
         (first, "session: Session, a: int = 1", "7", ["a"]),
         (first, "session: Session, a, /", "7", ["a"]),
         (first, "session: Session, a: int, *b: int", "7, 8, 9", ["a", "b"]),
-        (first, "session: 'Nowhere', a", "7", ["a"]),
+        (first, "session: 'Nowhere', a: int", "7", ["a"]),
         (first, "session, a: int", "7", ["a"]),
         (first, "session, a", "a=7", ["a"]),
-        (first, "session, a", "7", ["session"]),
-        (first, "session, a, b: int", "7, 8", ["session", "b"]),
         (by_position, "session: Session, a: int, b: int", "7, 8", ["a", "b"]),
-        (by_keyword, "a, session", "7", ["a"]),
+        (by_keyword, "a: int, session", "7", ["a"]),
         (by_keyword, "a: int, session: Session, b: int", "7, b=8", ["a", "b"]),
         (by_keyword, "session, a", "a=7", ["a"]),
         (by_keyword, "a, *, session: Session", "7", ["a"]),
@@ -260,22 +258,32 @@ def test_supplied_argument_needs_no_warning_and_works_with_key_and_schedule():
     assert (rename.job(7).key, run_task(tidy).state, run_task(greet, "ada").result) == ("7", "completed", "ada")
 
 
-def test_call_is_refused_if_its_unique_key_depends_on_which_argument_a_decorator_supplies():
-    unique = task(name="rename", unique=lambda user: user)
-    unclear = unique(first(lambda session, user, name: None))
-    clear = unique(by_keyword(lambda user, name, session: None))
+@pytest.mark.filterwarnings("ignore:.*cannot resolve")
+@pytest.mark.parametrize(
+    ("decorator", "parameters"),
+    [
+        (first, "session, shop, token"),
+        (first, "session, shop, token: str"),
+        (first, "session: 'Nowhere', shop, token"),
+        (by_keyword, "shop, token, session"),
+        (by_keyword, "shop: object, token: str, session"),
+    ],
+)
+def test_positional_call_is_refused_if_it_leaves_a_choice_of_names(decorator, parameters):
+    source = f"@task(unique=lambda shop: shop)\n@decorator\ndef run({parameters}): return [shop, token]"
+    run = define(source, decorator=decorator)
 
-    with pytest.raises(BadInput, match=r"supplies `session` or `name`\. Pass the arguments by keyword"):
-        unclear.job(7, "Ada")
-    assert unclear.job(user=7, name="Ada").unique_key == clear.job(7, "Ada").unique_key == "rename:7"
+    with pytest.raises(BadInput, match=r"a decorator may supply .*`session`.*\. Pass the arguments by keyword"):
+        run.job("acme", "t")
+    job = run.job(shop="acme", token="t")
+
+    assert (job.unique_key, run_task(job).result) == ("run:acme", ["acme", "t"])
 
 
-def test_supplied_argument_is_clear_if_only_it_lacks_an_annotation():
-    @task(name="notify", unique=lambda user: user)
-    @by_keyword
-    def notify(event: Any, user: int, session): ...
+def test_stored_job_with_shifted_names_still_runs():
+    sync = task(name="sync")(first(lambda session, shop, token: [shop, token]))
 
-    assert notify.job({}, 7).unique_key == "notify:7"
+    assert run_task(sync, {"session": "acme", "shop": "t"}).result == ["acme", "t"]
 
 
 def test_decorated_task_still_needs_its_typed_arguments():

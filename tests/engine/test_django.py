@@ -25,6 +25,8 @@ from leaseforge.testing import run_task
 from tests.support import eventually_sync
 from tests.support.published_tasks import publish
 
+LAST_PAGE = {"page": 2, "then": None, "continues": False}
+
 
 @pytest.fixture(scope="session")
 def tasks() -> Any:
@@ -407,7 +409,7 @@ def test_lazy_text_is_stored_as_text() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("continues", [False, True])
-@pytest.mark.parametrize("payload", [{"page": 2}, {"args": [2]}, {"kwargs": {"page": 2}}])
+@pytest.mark.parametrize("payload", [LAST_PAGE, {"args": [2, None, False]}, {"kwargs": LAST_PAGE}])
 def test_new_arguments_reach_the_task_and_the_search(tasks, redis_url, statuses, payload, continues):
     result = tasks.crawl.enqueue(1, payload, continues)
 
@@ -417,6 +419,13 @@ def test_new_arguments_reach_the_task_and_the_search(tasks, redis_url, statuses,
     with Client(redis_url) as client:
         assert [job.id for job in client.jobs("page:2")] == [result.id]
     assert (result.return_value, len(result.errors), "FAILED" in statuses) == (2, 0 if continues else 1, False)
+
+
+@pytest.mark.parametrize("continues", [False, True])
+def test_new_arguments_never_reset_an_omitted_one(tasks, continues):
+    result = run_task(task_job(tasks.crawl, 1, {"args": [2], "kwargs": {"continues": False}}, continues))
+
+    assert (result.reason, "it omits `then`," in result.error.message) == ("bad_payload", True)
 
 
 def test_new_arguments_that_do_not_fit_are_named(tasks):

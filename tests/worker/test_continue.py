@@ -2,7 +2,7 @@
 
 import asyncio
 from contextlib import suppress
-from datetime import timedelta
+from datetime import date, timedelta
 
 import pytest
 from structlog.testing import capture_logs
@@ -320,6 +320,49 @@ def test_payload_that_the_task_cannot_take_stores_nothing(run):
     job = run(crawl.job(1))
 
     assert (job.reason, job.payload, job.follow_ups) == ("bad_payload", b'{"page":1}', 0)
+
+
+@pytest.mark.parametrize("request_class", [Continue, Retry])
+def test_payload_that_would_reset_an_argument_makes_the_job_dead(run, request_class):
+    calls = []
+
+    @task
+    def purge(page: int = 1, customer: str = "all", dry_run: bool = False):
+        calls.append((page, customer, dry_run))
+        if page == 1 and request_class is Retry:
+            raise Retry(payload={"page": 2})
+        return Continue(payload={"page": 2}) if page == 1 else None
+
+    job = run(purge.job(customer="acme", dry_run=True))
+
+    assert (job.reason, job.payload, calls) == (
+        "bad_payload",
+        b'{"customer":"acme","dry_run":true}',
+        [(1, "acme", True)],
+    )
+    assert f"{request_class.__name__}: it omits `customer`, `dry_run`" in job.error.message
+
+
+@pytest.mark.parametrize(
+    ("stored", "payload", "omitted"),
+    [
+        ({"cursor": "a"}, {"cursor": None}, None),
+        ({"cursor": None, "since": "2030-01-02", "shops": [], "rest": [], "note": None}, {}, None),
+        ({"since": "2030-01-03"}, {}, "since"),
+        ({"cursor": "a"}, None, "cursor"),
+        ({"rest": [1]}, {}, "rest"),
+        ({"note": "a"}, {}, "note"),
+    ],
+)
+def test_payload_may_omit_only_an_argument_that_has_its_default(stored, payload, omitted):
+    @task
+    def crawl(cursor: str | None = None, since: date = date(2030, 1, 2), shops=(), *rest: int, **more):
+        return Continue(payload=payload)
+
+    result = run_task(crawl, stored)
+
+    assert (result.state, result.next_payload is None) == ("dead" if omitted else "scheduled", bool(omitted))
+    assert omitted is None or f"omits `{omitted}`," in result.error.message
 
 
 def test_payload_in_place_of_the_reason_is_refused():

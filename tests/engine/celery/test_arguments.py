@@ -5,6 +5,7 @@ from typing import Annotated
 
 import pytest
 
+from leaseforge import Continue, Retry
 from leaseforge.celery import Celery
 from leaseforge.testing import run_task
 from leaseforge_control.masking import masked_json
@@ -152,3 +153,24 @@ def test_stored_job_with_names_and_further_arguments_still_runs(app):
     crawl = app.task(name="crawl")(in_tenant(lambda page: page))
 
     assert run_task(crawl.leaseforge_task, {"page": "eu", "$args": [2], "$leaseforge": {"args": 2}}).result == 2
+
+
+@pytest.mark.parametrize(
+    ("end", "reason"),
+    [
+        (lambda task: Continue(payload={"page": 2}), "bad_payload"),
+        (lambda task: Continue(payload={"page": 2, "dry_run": False}), None),
+        (lambda task: throw(Retry(payload={"page": 2})), "bad_payload"),
+        (lambda task: task.retry(kwargs={"page": 2}), None),
+    ],
+)
+def test_only_celerys_own_retry_resets_an_omitted_argument(app, end, reason):
+    purge = app.task(name="purge", bind=True)(lambda self, page=1, dry_run=False: end(self))
+
+    result = run_task(purge.s(dry_run=True).job())
+
+    assert (result.reason, result.next_payload is None) == (reason, reason is not None)
+
+
+def throw(error):
+    raise error

@@ -186,8 +186,14 @@ class QueueModel(AttemptModel):
             return "conflict", job.state
         job.last_op = operation
         job.rev += 1
-        if job.state == "running":
+        if job.state == "running" and self.places[job_id] > self.now:
             job.cancel_requested = "1"
+        elif job.state == "running":
+            self._add_history(job, "lost", job.token, ("lease_lost", "the worker stopped renewing its lease", ""))
+            job.token, job.cancel_requested = "", None
+            job.recoveries += 1
+            self._end(job_id, "cancelled")
+            self._wake()
         else:
             self._end(job_id, "cancelled")
         return "ok", job.state

@@ -221,9 +221,14 @@ def _swept() -> list[Row]:
 
 def _operated() -> list[Row]:
     new, again = When.NEW_OPERATION, When.SAME_OPERATION
+    lost = {Effect.NO_TOKEN, Effect.LOSS, Effect.FORGET_STOP}
     rows = [
         *(_row(Event.CANCEL, state, State.CANCELLED, "ok", [new]) for state in WAITING),
-        _row(Event.CANCEL, State.RUNNING, State.RUNNING, "ok", [new], [Effect.ASK_STOP]),
+        _row(Event.CANCEL, State.RUNNING, State.RUNNING, "ok", [new, When.LEASE_HELD], [Effect.ASK_STOP]),
+        *(
+            _row(Event.CANCEL, State.RUNNING, State.CANCELLED, "ok", [new, When.LEASE_OVER, stop], lost)
+            for stop in (When.NO_STOP, When.STOP_WANTED)
+        ),
         *_stays(Event.CANCEL, ENDED, "conflict", new),
         *_stays(Event.RETRY, (*LIVE, State.COMPLETED, State.CANCELLED), "conflict", new),
         *_stays(Event.REQUEUE, LIVE, "conflict", new),

@@ -29,6 +29,7 @@ class RunningLease(Struct, frozen=True):
     """A running job. `usual_seconds` and `p95_seconds` are the median and the p95 of its type in the last week.
 
     `stuck` follows the rule of the incident `job_stuck`. `stop_state` is `stopping` after a cancellation or a timeout.
+    `expired` is true if the lease has ended, and no worker has recovered the job yet.
     """
 
     job_id: str
@@ -43,6 +44,7 @@ class RunningLease(Struct, frozen=True):
     stuck: bool
     progress: LeaseProgress | None
     expires_at: Instant | None
+    expired: bool
     stop_state: StopState | None
 
 
@@ -71,5 +73,6 @@ def lease_response(lease: LeaseInfo) -> RunningLease:
         stuck=lease.is_stuck,
         progress=LeaseProgress(progress.percent, progress.note, instant_or_none(progress.at)) if progress else None,
         expires_at=instant_or_none(job.lease.expires_at if job.lease else None),
+        expired=lease.is_expired,
         stop_state=lease.stop_state,
     )

@@ -28,7 +28,7 @@ COLUMNS: Columns = {
     "id": lambda lease: lease["job_id"],
     "queue": lambda lease: lease["queue"],
     "type": lambda lease: lease["type"],
-    "state": lambda lease: lease["stop_state"] or ("stuck" if lease["stuck"] else "running"),
+    "state": lambda lease: lease["stop_state"] or next(filter(lease.get, ("expired", "stuck")), "running"),
     "attempt": lambda lease: lease["attempt"],
     "running": lambda lease: duration(lease["running_seconds"]),
     "usually": lambda lease: duration(lease["usual_seconds"]),

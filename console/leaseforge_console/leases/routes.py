@@ -8,7 +8,7 @@ from litestar import Response, get, post
 from litestar.params import FromPath, FromQuery, QueryParameter
 
 from leaseforge.core.queries.jobs import get_job_summary
-from leaseforge.features.leases.running import list_running, read_running_jobs, select_stuck
+from leaseforge.features.leases.running import RunningJob, list_running, read_running_jobs, select_stuck
 from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
@@ -42,14 +42,17 @@ class RestartForm:
     reason: str = ""
 
 
+async def load_running(store: Store, snapshot: Snapshot, cache: TimedCache) -> list[RunningJob]:
+    """Lists the running jobs of all queues."""
+    if snapshot.total(JobState.RUNNING) < _MANY_RUNNING:
+        return await store.run(list_running(snapshot.queues))
+    return await cache.get("running jobs", lambda: store.run(list_running(snapshot.queues)), ttl_s=CACHE_S)
+
+
 async def _load(
     store: Store, snapshot: Snapshot, cache: TimedCache, chosen: LeaseFilter, offset: int
 ) -> views.LeaseList:
-    plan = list_running(snapshot.queues)
-    if snapshot.total(JobState.RUNNING) < _MANY_RUNNING:
-        running = await store.run(plan)
-    else:
-        running = await cache.get("running jobs", lambda: store.run(plan), ttl_s=CACHE_S)
+    running = await load_running(store, snapshot, cache)
     matches = chosen.apply(running, snapshot.workers)
     if unresponsive := find_unresponsive_workers(snapshot):
         matches.sort(key=lambda job: job.worker not in unresponsive)

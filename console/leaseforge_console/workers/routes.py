@@ -1,5 +1,6 @@
 """The worker pages and their actions: quiet, resume, stop, dismiss a crash."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -18,8 +19,10 @@ from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.layout import PageInfo
+from leaseforge_console.leases.routes import load_running
 from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
@@ -34,25 +37,33 @@ from leaseforge_control.live.snapshot import Snapshot
 LATEST_CRASHES = 3
 
 
-async def _details(store: Store, snapshot: Snapshot, info: WorkerInfo) -> views.Worker:
-    if info.state is WorkerState.LOST:
-        found = await store.run(list_interrupted_jobs(info))
+async def _load_crashes(
+    store: Store, snapshot: Snapshot, cache: TimedCache, lost: Sequence[WorkerInfo]
+) -> list[views.Worker]:
+    running = await load_running(store, snapshot, cache) if lost else []
+    crashes = []
+    for info in lost:
+        found = await store.run(list_interrupted_jobs(info, running, snapshot.now))
         jobs = await store.run(add_arguments([entry.job for entry in found]))
         interrupted = [replace(entry, job=job) for entry, job in zip(found, jobs, strict=True)]
-        return views.worker_details(info, snapshot, interrupted=interrupted)
+        crashes.append(views.worker_details(info, snapshot, interrupted=interrupted))
+    return crashes
+
+
+async def _load_worker(store: Store, snapshot: Snapshot, cache: TimedCache, worker_id: str) -> views.Worker:
+    info = await store.run(get_worker(worker_id))
+    if info.state is WorkerState.LOST:
+        [crash] = await _load_crashes(store, snapshot, cache, [info])
+        return crash
     leases = await store.run(get_reported_leases(info))
     running = await store.run(read_running_jobs(entry.job for entry in leases if entry.lease))
     jobs = await store.run(add_arguments(running))
     return replace(views.worker_details(info, snapshot, leases), jobs={job.id: job for job in jobs})
 
 
-async def _load_list(store: Store, snapshot: Snapshot) -> tuple[list[views.Worker], list[Release]]:
+async def _load_list(store: Store, snapshot: Snapshot, cache: TimedCache) -> tuple[list[views.Worker], list[Release]]:
     lost = sorted(snapshot.lost_workers, key=lambda worker: worker.last_seen_at, reverse=True)
-    return [await _details(store, snapshot, info) for info in lost[:LATEST_CRASHES]], await store.run(list_releases())
-
-
-async def _load_worker(store: Store, snapshot: Snapshot, worker_id: str) -> views.Worker:
-    return await _details(store, snapshot, await store.run(get_worker(worker_id)))
+    return await _load_crashes(store, snapshot, cache, lost[:LATEST_CRASHES]), await store.run(list_releases())
 
 
 @get("/workers", before_request=refuse_unknown(), **permission(Permission.WORKERS_READ))
@@ -60,14 +71,15 @@ async def list_workers(ctx: Ctx, table_query: NamedDependency[TableQuery]) -> Re
     """Shows the latest crashes and all workers."""
     build = partial(views.worker_list, query=table_query)
     return await ctx.render_live(
-        "workers/index.html", LivePage(Topic(_load_list, ()), PageInfo("Workers", "workers"), build)
+        "workers/index.html", LivePage(Topic(_load_list, (ctx.console.cache,)), PageInfo("Workers", "workers"), build)
     )
 
 
 @get("/workers/{worker_id:str}", **permission(Permission.WORKERS_READ))
 async def show_worker(ctx: Ctx, worker_id: FromPath[str]) -> Response[Any]:
     """Shows a worker with its jobs, or its crash."""
-    page = LivePage(Topic(_load_worker, (worker_id,)), PageInfo("Worker", "workers"), lambda _, worker: worker)
+    topic = Topic(_load_worker, (ctx.console.cache, worker_id))
+    page = LivePage(topic, PageInfo("Worker", "workers"), lambda _, worker: worker)
     return await ctx.render_live("workers/show.html", page)
 
 

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from datetime import datetime
 
 from leaseforge.common.times import format_duration
-from leaseforge.features.leases.running import STUCK_S
+from leaseforge.features.leases.running import STUCK_S, has_expired_lease
 from leaseforge.features.leases.stalls import BlockedLines, BlockedSchedule, StalledBatch, Stalls, StuckJobs
 from leaseforge.model.jobs import Job, JobState
 from leaseforge_auth.access.permissions import Permission
@@ -22,14 +23,14 @@ _BY_OVERLAP = {
 }
 
 
-def check_stalls(stalls: Stalls) -> Iterator[Incident]:
+def check_stalls(stalls: Stalls, now: datetime) -> Iterator[Incident]:
     """Yields one incident for each stuck job type, blocked schedule, stalled batch and queue with blocked lines.
 
     A stuck job has one incident, which also names the schedule, batch or line that it blocks.
     """
-    blocked = [(each.job, _blocked_schedule(each)) for each in stalls.schedules]
-    blocked += [(each.member, _stalled_batch(each)) for each in stalls.batches]
-    blocked += [(each.job, _blocked_lines(each)) for each in stalls.lines]
+    blocked = [(each.job, _blocked_schedule(each, now)) for each in stalls.schedules]
+    blocked += [(each.member, _stalled_batch(each, now)) for each in stalls.batches]
+    blocked += [(each.job, _blocked_lines(each, now)) for each in stalls.lines]
     for stuck in stalls.jobs:
         incident = _stuck_jobs(stuck)
         effects = [f"{effect.title}." for job, effect in blocked if job.id == stuck.oldest.id]
@@ -59,12 +60,12 @@ def _stuck_jobs(stuck: StuckJobs) -> Incident:
     )
 
 
-def _blocked_schedule(blocked: BlockedSchedule) -> Incident:
+def _blocked_schedule(blocked: BlockedSchedule, now: datetime) -> Incident:
     problem, subject, unit = _BY_OVERLAP[blocked.overlap]
     return Incident(
         "schedule_blocked",
         f"Schedule {blocked.name} {problem}",
-        f"{subject}, {_describe(blocked.job)}.",
+        f"{subject}, {_describe(blocked.job, now)}.",
         _open_job(blocked.job),
         queue=blocked.job.queue,
         subject=blocked.name,
@@ -74,10 +75,10 @@ def _blocked_schedule(blocked: BlockedSchedule) -> Incident:
     )
 
 
-def _blocked_lines(lines: BlockedLines) -> Incident:
+def _blocked_lines(lines: BlockedLines, now: datetime) -> Incident:
     """Leaves out the names of the keys, because alerts send this text elsewhere."""
     job, is_one = lines.job, lines.keys == 1
-    cause = f"{'Its first job' if is_one else 'The job that has blocked longest'}, {_describe(job)}."
+    cause = f"{'Its first job' if is_one else 'The job that has blocked longest'}, {_describe(job, now)}."
     if count := lines.waiting_for_unordered:
         subject = "It" if is_one else f"In {count} of these keys, the first job"
         cause += f" {subject} cannot start while unordered jobs with the same key run. Give those another key."
@@ -94,11 +95,11 @@ def _blocked_lines(lines: BlockedLines) -> Incident:
     )
 
 
-def _stalled_batch(batch: StalledBatch) -> Incident:
+def _stalled_batch(batch: StalledBatch, now: datetime) -> Incident:
     return Incident(
         "batch_stalled",
         f"The batch of {batch.type} does not advance",
-        f"Its open member, {_describe(batch.member)} in {batch.member.queue}.",
+        f"Its open member, {_describe(batch.member, now)} in {batch.member.queue}.",
         _open_job(batch.member),
         queue=batch.queue,
         subject=batch.id,
@@ -108,10 +109,10 @@ def _stalled_batch(batch: StalledBatch) -> Incident:
     )
 
 
-def _describe(job: Job) -> str:
+def _describe(job: Job, now: datetime) -> str:
     """Leaves out the job's search fields, because alerts send this text elsewhere."""
     doing = _DOING.get(job.state, "waits to continue" if job.attempts else "has not started")
-    return f"{job.type} {job.id[:8]}, {doing}"
+    return f"{job.type} {job.id[:8]}, {'has lost its lease' if has_expired_lease(job, now) else doing}"
 
 
 def _open_job(job: Job) -> Action:

@@ -3,7 +3,14 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from leaseforge.features.leases.running import RunningJob, UsualTime, get_usual_times, read_running_jobs, stuck_after_s
+from leaseforge.features.leases.running import (
+    RunningJob,
+    UsualTime,
+    get_usual_times,
+    has_expired_lease,
+    read_running_jobs,
+    stuck_after_s,
+)
 from leaseforge.features.workers.model import WorkerInfo, WorkerState
 from leaseforge.features.workers.stopping import StopState, running_stop_state
 from leaseforge.model.jobs import Job, Progress
@@ -67,6 +74,8 @@ class LeaseInfo:
     @property
     def stop_state(self) -> StopState | None:
         """STOPPING after a cancellation or a timeout, otherwise None."""
+        if self.is_expired:
+            return None
         job = self.job
         fence = job.lease.fence if job.lease else 0
         return running_stop_state(self.worker, job.id, fence, cancel_requested=job.cancel_requested)
@@ -102,7 +111,8 @@ def describe_leases(jobs: Sequence[Job], snapshot: Snapshot) -> Plan[list[LeaseI
     for job in jobs:
         usual = usual_times.of(job.queue, job.type)
         running_s = max((snapshot.now - (job.started_at or snapshot.now)).total_seconds(), 0)
-        is_stuck = job.queue in queues and running_s >= stuck_after_s(queues[job.queue], usual)
+        is_too_long = job.queue in queues and running_s >= stuck_after_s(queues[job.queue], usual)
+        is_stuck = is_too_long and not has_expired_lease(job, snapshot.now)
         left_s = (job.lease.expires_at - snapshot.now).total_seconds() if job.lease else None
         worker = workers.get(job.worker or "")
         leases.append(LeaseInfo(job, worker, running_s, usual, is_stuck, left_s, job.worker in unresponsive))

@@ -14,6 +14,7 @@ from leaseforge.features.workers.registration import register_worker
 from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.live.snapshot_cache import read_snapshot
 from tests.api.support import worker_report
+from tests.console.browsing import words
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
 
@@ -161,3 +162,35 @@ async def test_queue_without_a_worker_names_the_one_that_matters(viewer, queue, 
     page = await viewer.text("/console/workers")
     assert advice in page
     assert ("Start a worker" in page) == (WorkerState.QUIET not in states)
+
+
+async def test_job_of_the_last_worker_shows_its_expired_lease_in_every_crash(viewer, queue):
+    job_id = queue.add()
+    for name in ("first", "second"):
+        crash(queue, name, job_id)
+    crash(queue, "third", job_id, is_recovered=False)
+    assert " 3 Running" in await viewer.text("/console/workers/third")
+    queue.expire(job_id)
+    queue.raw.hincrby(queue.record_key(job_id), "started_at", -700_000)
+
+    for name in ("first", "second", "third"):
+        assert " 3 Lease expired" in await viewer.text(f"/console/workers/{name}")
+    for path in (f"/console/jobs/{job_id}", "/console/jobs", "/console/leases"):
+        page = await viewer.text(path)
+        assert ("Lease expired" in page, "Stuck" in page, "Running for 1" in page) == (True, False, False)
+
+
+@pytest.mark.parametrize("was_asked", [False, True])
+async def test_cancel_ends_the_job_of_the_last_worker(operator, queue, was_asked):
+    job_id = queue.add()
+    crash(queue, "first", job_id, is_recovered=False)
+    if was_asked:
+        queue.run(cancel_job(job_id, action_id="earlier"))
+    queue.expire(job_id)
+    assert "Cancel…" in await operator.text(f"/console/jobs/{job_id}")
+
+    page = await operator.submit(f"/console/jobs/{job_id}/cancel")
+
+    assert "Job cancelled." in words(page.text)
+    assert queue.state(job_id) == "cancelled"
+    assert " 1 Cancelled" in await operator.text("/console/workers/first")

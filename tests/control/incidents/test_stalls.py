@@ -6,10 +6,12 @@ from datetime import timedelta
 import pytest
 
 from leaseforge import Schedule
+from leaseforge.core.queries.queues import list_queues
 from leaseforge.core.transitions.job_actions import cancel_job, restart_job
 from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.worker import Outcome, renew_call
 from leaseforge.features.batches.producer import create_batch
+from leaseforge.features.leases.running import list_running, read_running_jobs
 from leaseforge.features.leases.stalls import find_stalls
 from leaseforge.features.schedules.actions import get_schedule, pause_schedule, save_schedule
 from leaseforge.features.schedules.calls import NewRun
@@ -17,6 +19,7 @@ from leaseforge.features.schedules.firing import record_run, run_id
 from leaseforge.model.keys import queue_key
 from leaseforge.model.steps import StepKind, Wait
 from leaseforge.model.validation import new_job
+from leaseforge.store.call import read_key_call
 from leaseforge_control.incidents.stall_rules import check_stalls
 from leaseforge_control.live.snapshot_cache import read_snapshot
 from tests.api.support import claim_job, claim_next, evaluate_incidents, settle
@@ -26,10 +29,22 @@ from tests.support.live_queue import LiveQueue
 DAY_S = 86_400
 
 
-async def find(store, *, after_s=0):
+async def renew_leases(store, seconds):
+    """Does what workers do while the clock advances."""
+    for job in await store.run(read_running_jobs(await store.run(list_running(await store.run(list_queues()))))):
+        token = await store.run(
+            read_key_call("HGET", queue_key(job.queue, f"job:{job.id}"), "token", read=bytes.decode)
+        )
+        await store.run(renew_call(job.queue, lease_ms=(seconds + 60) * 1000, leases=[(job.id, token)]))
+
+
+async def find(store, *, after_s=0, is_renewed=True):
+    if is_renewed:
+        await renew_leases(store, after_s)
     snapshot = await read_snapshot(store)
     queues = [replace(queue, oldest_ready_s=(queue.oldest_ready_s or 0) + after_s) for queue in snapshot.queues]
-    return list(check_stalls(await store.run(find_stalls(queues, snapshot.now + timedelta(seconds=after_s)))))
+    now = snapshot.now + timedelta(seconds=after_s)
+    return list(check_stalls(await store.run(find_stalls(queues, now)), now))
 
 
 @pytest.mark.parametrize(
@@ -61,8 +76,15 @@ async def test_job_is_stuck_after_its_threshold(
     assert incident.cause.endswith(cause)
 
 
+async def test_job_with_an_expired_lease_is_not_stuck(store):
+    await claim_job(store)
+
+    assert await find(store, after_s=601, is_renewed=False) == []
+
+
 async def test_metric_counts_stuck_jobs_until_they_are_restarted(store, client, admin):
     job = await claim_job(store)
+    await renew_leases(store, 602)
 
     await evaluate_incidents(store, after_s=601)
     stuck = (await client.get("/metrics", headers=admin)).text

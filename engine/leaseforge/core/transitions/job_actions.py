@@ -205,7 +205,7 @@ def cancel_job(
     """Cancels a job that has not ended: ok or already_done. Empty `allowed_states` means all states.
 
     The worker of a running job learns of it at once and stops the handler. Without `interrupt`, the
-    attempt goes on, and the job is cancelled in place of a retry or a wait.
+    attempt goes on, and the job is cancelled in place of a retry or a wait. A job with an expired lease ends at once.
     Raises JobNotFound, InvalidTransition.
     """
     check_action_id(action_id)

@@ -32,17 +32,22 @@ STUCK_FACTOR = 10
 
 
 class RunningJob(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The facts of a running job that filters and the order need. `started_ms` is the Redis time of its claim."""
+    """The facts of a running job that filters and the order need. Its times are on the clock of Redis."""
 
     id: str
     type: str
     worker: str
     started_ms: float
     queue: str
+    lease_ends_ms: float = math.inf
 
     def running_s(self, now: datetime) -> float:
         """Seconds since the claim."""
         return max(now.timestamp() - self.started_ms / 1000, 0)
+
+    def has_lease(self, now: datetime) -> bool:
+        """False once the lease has expired. The job then does not run, but keeps its state until it is recovered."""
+        return self.lease_ends_ms / 1000 > now.timestamp()
 
 
 _decode_jobs = msgspec.json.Decoder(list[RunningJob]).decode
@@ -67,6 +72,11 @@ class UsualTimes:
         return self.times.get((queue, job_type)) or self.times.get((queue, "other"))
 
 
+def has_expired_lease(job: Job, now: datetime) -> bool:
+    """Returns whether a job has the state running only because no worker has recovered it yet."""
+    return job.state is JobState.RUNNING and job.lease is not None and job.lease.expires_at <= now
+
+
 def stuck_after_s(queue: QueueInfo, usual: UsualTime | None) -> float:
     """The run time after which a job is stuck: the queue's setting, or ten times the p95 and at least 10 minutes."""
     return queue.limits.stuck_after or max(STUCK_S, STUCK_FACTOR * usual.p95_s if usual else 0)
@@ -76,7 +86,8 @@ def select_stuck(queues: Iterable[QueueInfo], running: Iterable[RunningJob], now
     """Returns the jobs that run for too long, in the same order. Reads nothing unless one may be stuck."""
     by_name = {queue.name: queue for queue in queues}
     shortest_s = {name: stuck_after_s(queue, None) for name, queue in by_name.items()}
-    suspects = [job for job in running if job.running_s(now) >= shortest_s.get(job.queue, math.inf)]
+    leased = (job for job in running if job.has_lease(now))
+    suspects = [job for job in leased if job.running_s(now) >= shortest_s.get(job.queue, math.inf)]
     usual = yield from get_usual_times((job.queue for job in suspects), now)
     return [
         job
@@ -86,7 +97,7 @@ def select_stuck(queues: Iterable[QueueInfo], running: Iterable[RunningJob], now
 
 
 def list_running(queues: Iterable[QueueInfo], *, started_by: datetime | None = None) -> Plan[list[RunningJob]]:
-    """Returns the jobs that have a lease, the longest running first. Leaves out damaged queues."""
+    """Returns the claimed jobs, also with expired leases, the longest running first. Leaves out damaged queues."""
     by_ms = math.ceil(started_by.timestamp() * 1000) if started_by else 0
     cursors = {queue.name: b"0" for queue in queues if queue.counts[JobState.RUNNING] or queue.claimed_ahead}
     jobs: dict[str, dict[str, RunningJob]] = {name: {} for name in cursors}

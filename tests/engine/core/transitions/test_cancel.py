@@ -3,6 +3,7 @@
 import pytest
 
 from leaseforge.core.transitions.job_actions import cancel_job, requeue_job
+from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.jobs import JobState, ResultCode
@@ -48,6 +49,37 @@ def test_a_running_job_is_asked_to_stop_and_keeps_its_lease(live_queue: LiveQueu
     assert live_queue.renew(claimed) == (ResultCode.CANCELLED,)
     live_queue.settle(claimed, Outcome.CANCELLED)
     assert live_queue.state(job_id) is JobState.CANCELLED
+
+
+@pytest.mark.parametrize("interrupt", [True, False])
+@pytest.mark.parametrize("was_asked", [False, True])
+def test_a_job_with_an_expired_lease_is_cancelled_at_once(live_queue, was_asked, interrupt):
+    job_id = live_queue.add()
+    claimed = live_queue.claim_one()
+    if was_asked:
+        live_queue.run(cancel_job(job_id, action_id="op-1"))
+    live_queue.expire(job_id)
+
+    live_queue.run(cancel_job(job_id, action_id="op-2", interrupt=interrupt))
+
+    job = live_queue.job(job_id)
+    assert (job.state, job.recoveries, [each.outcome for each in job.history]) == (JobState.CANCELLED, 1, ["lost"])
+    assert live_queue.renew(claimed) == (ResultCode.FENCED,)
+    assert live_queue.settle(claimed, Outcome.COMPLETE) is ResultCode.FENCED
+
+
+def test_cancelling_an_expired_lease_wakes_a_worker_for_the_free_place(live_queue):
+    job_id, waiting_id = live_queue.add_many(2)
+    live_queue.run(configure_queue(live_queue.name, {"max_running": 1}))
+    live_queue.claim_one()
+    live_queue.expire(job_id)
+    while live_queue.take_wake_token():
+        pass
+
+    live_queue.run(cancel_job(job_id, action_id="op-1"))
+
+    assert live_queue.take_wake_token()
+    assert live_queue.claim_one().id == waiting_id
 
 
 def test_the_same_click_twice_is_already_done(live_queue: LiveQueue) -> None:

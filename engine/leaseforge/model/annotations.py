@@ -15,6 +15,7 @@ from typing import (
     NotRequired,
     Required,
     TypeVar,
+    Union,
     get_args,
     get_origin,
     get_type_hints,
@@ -22,7 +23,8 @@ from typing import (
 
 import msgspec
 
-from leaseforge.model.payloads import BINARY_TYPES, is_model, is_root_model
+from leaseforge.model.payloads import BINARY_TYPES, is_root_model, to_decodable
+from leaseforge.model.pydantic_types import PydanticType, has_pydantic_rules, is_model
 
 Path = Sequence[str | int | None]
 """The names and indexes that lead to a part of a value. None stands for a key of a dictionary."""
@@ -49,7 +51,17 @@ class Annotation:
     def has_validators(self) -> bool:
         """True if decoding runs code of a class, which may change the value."""
         hooks = ("model_validate_json", "__post_init__", "__attrs_attrs__")
-        return any(hasattr(each, hook) for each in self._all_types for hook in hooks)
+        return self._has_pydantic_rules or any(hasattr(each, hook) for each in self._all_types for hook in hooks)
+
+    @cached_property
+    def can_convert(self) -> bool:
+        """True if it has a validator of Pydantic outside its models, such as `AfterValidator`."""
+        cls = to_decodable(self._root) if self._has_pydantic_rules else None
+        return isinstance(cls, PydanticType) and cls.can_convert
+
+    @cached_property
+    def _has_pydantic_rules(self) -> bool:
+        return has_pydantic_rules(self._root)
 
     @cached_property
     def has_binary_part(self) -> bool:
@@ -99,6 +111,19 @@ class Annotation:
         if (key := _identity(member)) not in self._parts:
             self._parts[key] = member, _read_parts(member)  # with the member, so that its id stays in use
         return self._parts[key][1]
+
+
+def without_sentinels(annotation: Any) -> Any:
+    """Removes the sentinels from a union. They stand for an argument that is left out, and so is not stored."""
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin is UnionType:
+        members = tuple(without_sentinels(each) for each in arguments if not isinstance(each, sentinel))
+        return Union[members] if members and members != arguments else annotation  # noqa: UP007
+    if origin is Annotated and (inner := without_sentinels(arguments[0])) is not arguments[0]:
+        return Annotated[inner, *arguments[1:]]
+    if hasattr(annotation, "__value__") and any(isinstance(each, sentinel) for each in _members(annotation)):
+        return without_sentinels(_fill_variables(annotation.__value__, annotation))
+    return annotation
 
 
 def _has_extra_items(annotation: Any) -> bool:

@@ -11,7 +11,8 @@ from typing import Any, Self
 import msgspec
 
 from leaseforge.model.annotations import MISSING, Annotation
-from leaseforge.model.payloads import decoder, encode_json, is_model
+from leaseforge.model.payloads import decoder, encode_json
+from leaseforge.model.pydantic_types import is_model
 from leaseforge.model.round_trip import REVALIDATED, find_differences, format_path
 
 MAX_MARK_BYTES = 1024

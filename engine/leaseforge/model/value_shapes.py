@@ -15,7 +15,8 @@ from uuid import UUID
 import msgspec
 from msgspec import inspect
 
-from leaseforge.model.payloads import is_model
+from leaseforge.model.payloads import to_decodable
+from leaseforge.model.pydantic_types import PydanticType, is_model
 from leaseforge.model.steps import MAX_NAME_BYTES
 
 MAX_SHAPE_BYTES = 2048
@@ -52,6 +53,8 @@ def write_shape(annotation: Any, name: str) -> str:
     """Returns the shape of a type, or "" if the type's `name` says as much. A long shape loses its inner levels."""
     if annotation is Any or (len(name.encode()) <= MAX_NAME_BYTES and read_shape(name) == annotation):
         return ""
+    if isinstance(cls := to_decodable(annotation), PydanticType) and (cls.can_convert or not cls.describe()):
+        return "object"  # only the task can check the value
     shapes = (_write(inspect.type_info(annotation), depth) for depth in range(_MAX_DEPTH, 0, -1))
     shape = next((shape for shape in shapes if len(shape.encode()) <= MAX_SHAPE_BYTES), "")
     return "" if shape == "Any" else shape

@@ -12,7 +12,8 @@ from typing import Any, NoReturn
 import msgspec
 from msgspec import inspect
 
-from leaseforge.model.payloads import is_model, to_plain
+from leaseforge.model.payloads import to_plain
+from leaseforge.model.pydantic_types import TEXT_CONVERSIONS, PydanticType, is_model
 from leaseforge.model.task_options import Computed, FieldKind
 
 _KINDS: dict[type, FieldKind] = {
@@ -24,7 +25,6 @@ _KINDS: dict[type, FieldKind] = {
     inspect.AnyType: "any",
 }
 _MODEL_KINDS: dict[str, FieldKind] = {"str": "str", "int": "lax_int", "uuid": "uuid", "float": "any", "literal": "any"}
-_MODEL_CONVERSIONS = ("strip_whitespace", "to_lower", "to_upper")
 
 
 class _Probe:
@@ -129,6 +129,8 @@ def _describe_value(path: list[str], kind: FieldKind | None, default: object) ->
 def _without_none(info: inspect.Type) -> inspect.Type:
     if isinstance(info, inspect.Metadata):
         return _without_none(info.type)
+    if isinstance(info, inspect.CustomType) and isinstance(info.cls, PydanticType) and not info.cls.can_convert:
+        return _without_none(plain) if (plain := info.cls.describe()) else info
     if isinstance(info, inspect.UnionType):
         members = [member for member in info.types if not isinstance(member, inspect.NoneType)]
         return _without_none(members[0]) if len(members) == 1 else inspect.UnionType(tuple(members))
@@ -166,10 +168,10 @@ def _describe_model_field(model: Any, outer: list[str], path: Sequence[str]) -> 
             return Computed()
         field = node["schema"].get("fields", {}).get(name)
         config = node.get("config", {})
-        if field is None or "validation_alias" in field or any(config.get(f"str_{c}") for c in _MODEL_CONVERSIONS):
+        if field is None or "validation_alias" in field or any(config.get(f"str_{c}") for c in TEXT_CONVERSIONS):
             return Computed()
         schema = field["schema"]
     node = unwrap(schema)
     kind = _kind_of_enum(node["cls"]) if node["type"] == "enum" else _MODEL_KINDS.get(node["type"])
-    is_converted = any(map(node.get, _MODEL_CONVERSIONS))
+    is_converted = any(map(node.get, TEXT_CONVERSIONS))
     return _describe_value([*outer, *path], None if is_converted else kind, schema.get("default"))

@@ -1,6 +1,8 @@
 """Annotations that are unknown, unsupported or too narrow, and arguments that a decorator supplies."""
 
 import functools
+import importlib
+import re
 from collections.abc import Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -12,7 +14,7 @@ from uuid import UUID
 
 import msgspec
 import pytest
-from pydantic import BaseModel, Field, HttpUrl
+from pydantic import BaseModel, Field
 
 from leaseforge import App, BadInput, Schedule, Steps, TaskError, task
 from leaseforge.tasks.registry import Registry
@@ -74,19 +76,50 @@ def echo(parameters, annotation):
 
 
 UNUSABLE = [
-    ("Nowhere", "name 'Nowhere' is not defined. Import or define the type"),
-    ("list[Nowhere]", "not under TYPE_CHECKING"),
-    (Incomplete, "not under TYPE_CHECKING"),
-    ("the id of a user", "cannot resolve"),
-    ("sys.nothing", "cannot resolve"),
     *[
         (annotation, "Change the annotation, or remove it")
-        for annotation in (Iterable[int], str | Path, str | UUID, str | datetime, Colour | str, dict | User, HttpUrl)
+        for annotation in (Iterable[int], str | Path, str | UUID, str | datetime, Colour | str, type[User])
     ],
     (Session | None, "Session is not supported"),
     ([int], "Until then"),
     (5, "Until then"),
 ]
+
+
+@pytest.mark.parametrize("parameters", ["value: Annotation", "ctx, value: Annotation", "value: Annotation = None"])
+@pytest.mark.parametrize("annotation", ["Nowhere", "list[Nowhere]", Incomplete, "the id of a user", "sys.nothing"])
+def test_annotation_that_cannot_be_resolved_stops_a_worker(parameters, annotation):
+    with pytest.raises(TaskError, match=r"'run' cannot resolve the annotation of `value`.* use `lazy import`"):
+        Registry([echo(parameters, annotation)])
+
+
+def test_worker_lists_all_annotations_that_it_cannot_resolve():
+    first = define("@task(name='first')\ndef run(a: Decimal, *b: Money) -> Receipt: ...")
+    second = define("@task(name='second')\ndef run(ctx: Context, c: Decimal): ...")
+
+    with pytest.raises(TaskError) as refusal:
+        Registry([first, second])
+
+    assert re.findall(r"task '(\w+)'.*? `(\w)`", str(refusal.value)) == [
+        ("first", "a"),
+        ("first", "b"),
+        ("second", "c"),
+    ]
+
+
+def test_lazy_imports_resolve_annotations_in_a_circle(tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(tmp_path)
+    (tmp_path / "circle_models.py").write_text(
+        "from dataclasses import dataclass\nfrom circle_tasks import double\n@dataclass\nclass Order:\n    id: int\n"
+    )
+    (tmp_path / "circle_tasks.py").write_text(
+        "from leaseforge import task\nlazy from decimal import Decimal\nlazy from circle_models import Order\n"
+        "@task\ndef double(amount: Decimal, order: Order) -> str:\n    return f'{amount * 2} {order.id}'\n"
+    )
+
+    double = importlib.import_module("circle_models").double
+
+    assert run_task(double, {"amount": "9.99", "order": {"id": 7}}).result == "19.98 7"
 
 
 @pytest.mark.parametrize("parameters", ["value: Annotation", "ctx, value: Annotation"])
@@ -101,7 +134,6 @@ def test_unusable_annotation_warns_once_and_takes_plain_json(parameters, annotat
     assert run_task(run.job({"a": [1, 2.5, None, "b"]})).result == {"a": [1, 2.5, None, "b"]}
 
 
-@pytest.mark.filterwarnings("ignore:.*cannot resolve")
 @pytest.mark.parametrize("parameters", ["value: Annotation", "ctx, value: Annotation", "*value: Annotation"])
 @pytest.mark.parametrize(
     "value", [UUID(int=1), Path("a"), datetime.now(UTC), Colour.RED, (1,), {1}, {1: 2}, [{"a": Event(1)}], [b"a"]]
@@ -111,9 +143,9 @@ def test_unchecked_parameter_refuses_a_value_that_json_would_change(parameters, 
         echo(parameters, "Nowhere").job(value)
 
 
-@pytest.mark.filterwarnings("ignore:.*cannot resolve")
+@pytest.mark.filterwarnings("ignore:.*cannot decode")
 def test_other_parameters_keep_their_types_beside_unchecked_ones():
-    run = define("@task\ndef run(id: UUID, *values: 'Nowhere', **more: 'Nowhere'): return id.int, values, more")
+    run = define("@task\ndef run(id: UUID, *values: Session, **more: Session): return id.int, values, more")
 
     assert run_task(run.job(UUID(int=7), 1, [2], a=3)).result == (7, (1, [2]), {"a": 3})
     with pytest.raises(BadInput, match="more: must be a plain JSON value, not tuple"):
@@ -130,7 +162,7 @@ def test_default_of_an_unchecked_payload_applies():
 def test_optional_parameter_with_an_unknown_type_is_refused_without_a_warning():
     run = echo("value: Annotation = None", "Nowhere | None")
 
-    assert run_task(run.job()).state == "completed"
+    assert run.job().payload == b"{}"
     with pytest.raises(BadInput, match=r"cannot include `value`.*TYPE_CHECKING"):
         run.job("a")
 
@@ -306,7 +338,7 @@ def key(later: Later) -> Nowhere: return later.id
 def load(session: Nowhere) -> Later: return Later(2)
 
 @task(key=key)
-def run(later: Later, many: list[Later] | None, lost: Nowhere, odd: sys.nothing) -> Later:
+def run(later: Later, many: list[Later] | None) -> Later:
     return Later(later.id + many[0].id + Steps().run("load", load, None).id)
 
 @dataclass
@@ -315,7 +347,6 @@ class Later:
 """
     run = define(source, App=App, Steps=Steps, asynccontextmanager=asynccontextmanager)
 
-    with pytest.warns(UserWarning, match="cannot resolve the annotation of `(lost|odd)`"):
-        job = run.job({"id": 1}, [{"id": 4}], "a", "b")
+    job = run.job({"id": 1}, [{"id": 4}])
 
     assert (job.key, run.decode_result(run_task(job).raise_if_failed().stored).id) == ("1", 7)

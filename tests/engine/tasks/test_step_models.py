@@ -89,8 +89,7 @@ def test_result_that_arrives_as_its_base_class_causes_a_warning():
 @pytest.mark.parametrize(
     ("annotation", "cure"),
     [
-        (ToolCall | Answer, "use `RootModel[A | B]`"),
-        (list[Paid | Refused], "use `msgspec.Struct` with `tag=True`"),
+        (list[Paid | Refused], "or `msgspec.Struct` with `tag=True`"),
         (Self, "write the name of the class"),
         (BaseModel, "name the class of your model"),
     ],

@@ -1,0 +1,131 @@
+"""Decodes the annotations that only Pydantic understands, such as `PositiveInt` or a union of models.
+
+Pydantic is imported only for such an annotation.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import is_dataclass
+from types import GenericAlias
+from typing import Any, ClassVar, Literal, TypeAliasType, TypeVar, get_args, get_origin, get_type_hints
+
+import msgspec
+import msgspec.inspect
+lazy import pydantic
+
+_PACKAGES = frozenset({"pydantic", "pydantic_core", "annotated_types"})
+_CONVERTING_SCHEMAS = ("function-", "json", "url", "multi-host-url")
+TEXT_CONVERSIONS = ("strip_whitespace", "to_lower", "to_upper")
+
+
+class PydanticType(type):
+    """Stands for `annotation` wherever msgspec needs a type. msgspec passes its values to `validate`."""
+
+    annotation: Any
+    adapter: pydantic.TypeAdapter[tuple[Any]]
+    can_convert: bool
+    """True if a validator outside its models may change a value."""
+
+    def __instancecheck__(cls, _value: object) -> bool:
+        """Msgspec checks the class of each value that a hook returns."""
+        return True
+
+    def validate(cls, body: bytes) -> Any:
+        """Decodes JSON. Raises ValueError."""
+        try:
+            return cls.adapter.validate_json(b"[%b]" % body, by_name=True)[0]
+        except pydantic.ValidationError as error:
+            raise ValueError(describe_errors(error, skipped=1)) from None
+
+    def json_schema(cls) -> dict[str, Any]:
+        """Returns the JSON Schema of the annotation."""
+        schema = cls.adapter.json_schema(by_alias=False)
+        return {**schema["prefixItems"][0], "$defs": schema.get("$defs", {})}
+
+    def describe(cls) -> msgspec.inspect.Type | None:
+        """Returns what msgspec knows about the annotation, or None."""
+        with suppress(TypeError, NameError):
+            return msgspec.inspect.type_info(cls.annotation)
+        return None
+
+
+def create_pydantic_type(annotation: Any) -> PydanticType:
+    """Raises TypeError if Pydantic cannot decode the annotation, and NameError if a name in it does not exist."""
+    for part in find_parts(annotation):
+        if isinstance(part, msgspec.Meta):
+            raise TypeError("Pydantic does not check `msgspec.Meta`")
+        if part is Callable or part is type:
+            raise TypeError(f"{part.__name__} is not JSON")
+    try:
+        # In a tuple, because the adapter of a class takes no configuration. Our encoder writes bytes as Base64.
+        adapter: Any = pydantic.TypeAdapter(GenericAlias(tuple, annotation), config={"val_json_bytes": "base64"})
+        adapter.rebuild()
+    except ImportError as error:
+        raise TypeError(str(error)) from None
+    except pydantic.PydanticUserError as error:
+        raise TypeError(error.message.partition(". ")[0]) from None
+    members = {"annotation": annotation, "adapter": adapter, "can_convert": _can_convert(adapter.core_schema)}
+    return PydanticType("PydanticType", (), members)
+
+
+def _can_convert(schema: object) -> bool:
+    """Reads Pydantic's core schema, in which each validator is a separate node."""
+    if isinstance(schema, list | tuple):
+        return any(map(_can_convert, schema))
+    if not isinstance(schema, dict):
+        return False
+    if not isinstance(kind := schema.get("type"), str):  # the fields of a class
+        return any(map(_can_convert, schema.values()))
+    if kind.startswith(_CONVERTING_SCHEMAS) or any(map(schema.get, TEXT_CONVERSIONS)):
+        return True
+    parts = (part for name, part in schema.items() if name not in ("serialization", "metadata", "default"))
+    return kind != "model" and any(map(_can_convert, parts))
+
+
+def describe_errors(error: Any, *prefix: str, skipped: int = 0) -> str:
+    """Returns the places and reasons of a ValidationError. Its own message quotes the input, which may be secret."""
+    problems = ((".".join(map(str, (*prefix, *each["loc"][skipped:]))), each["msg"]) for each in error.errors())
+    return "; ".join(f"{place}: {reason}" if place else reason for place, reason in problems)
+
+
+def is_model(cls: type) -> bool:
+    """Returns whether the class is a Pydantic model."""
+    return hasattr(cls, "model_validate_json")
+
+
+def is_from_pydantic(cls: type) -> bool:
+    """Returns whether the class is a type, a constraint or a validator for Pydantic."""
+    has_schema = hasattr(cls, "__get_pydantic_core_schema__") or hasattr(cls, "__pydantic_validator__")
+    return has_schema or any(base.__module__.partition(".")[0] in _PACKAGES for base in cls.__mro__)
+
+
+def has_pydantic_rules(annotation: Any) -> bool:
+    """Returns whether the annotation has a part from Pydantic or annotated_types, apart from whole models."""
+    classes = (part if isinstance(part, type) else type(part) for part in find_parts(annotation))
+    return any(is_from_pydantic(cls) and not is_model(cls) for cls in classes)
+
+
+def find_parts(annotation: Any) -> Iterator[Any]:
+    """Yields the types and the metadata in an annotation, also in the fields of classes other than models."""
+    pending, seen = [annotation], set()
+    for part in pending:
+        if id(part) not in seen:
+            seen.add(id(part))
+            yield part
+            with suppress(NameError, TypeError):  # the decoder reports it
+                pending += _read_children(part)
+
+
+def _read_children(part: Any) -> list[Any]:
+    if (origin := get_origin(part)) is not None:
+        return [] if origin is Literal else [origin, *get_args(part)]
+    if isinstance(part, TypeAliasType):
+        return [part.__value__]
+    if isinstance(part, TypeVar):
+        return [part.__bound__]
+    if not isinstance(part, type):
+        return [part.__supertype__] if hasattr(part, "__supertype__") else []  # NewType
+    markers = ("__struct_fields__", "__attrs_attrs__", "__required_keys__", "_fields")
+    if is_dataclass(part) or any(hasattr(part, marker) for marker in markers):
+        return [hint for hint in get_type_hints(part, include_extras=True).values() if get_origin(hint) is not ClassVar]
+    return []

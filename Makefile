@@ -32,7 +32,7 @@ ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # What the tests with the mark `system` need, by the names in .ci/ensure.
 PROGRAMS := compose control-plane crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis sentry2 shell-tools traefik
-PROGRAMS += django-celery-beat firefox geckodriver webkit
+PROGRAMS += django-celery-beat firefox geckodriver redis8 webkit
 export UV_NO_PROGRESS := 1
 # Modules are compiled at their first import. If Python may not keep them, each start takes three times as long.
 export PYTHONDONTWRITEBYTECODE :=

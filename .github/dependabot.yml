@@ -12,6 +12,6 @@ updates:
     schedule:
       interval: weekly
     ignore:
-      # A new major version would hide the fixes of the current one.
-      - dependency-name: redis
+      # A new major version does not open the old volume.
+      - dependency-name: postgres
         update-types: ["version-update:semver-major"]

@@ -55,8 +55,9 @@ x-server-environment: &server-environment
 services:
   redis:
     <<: *defaults
-    image: ${REDIS_IMAGE:-redis:7.4.11-alpine}
+    image: ${REDIS_IMAGE:-redis:8-alpine}
     user: "999:1000"
+    # Redis starts through a script, so the image loads none of its modules.
     command: [sh, /etc/redis/start-redis, /run/secrets/redis_acl, /etc/redis/redis.conf, --maxmemory, "${REDIS_MEMORY:-1gb}"]
     environment:
       KEEP_LATEST: ${KEEP_LATEST:-0}
@@ -165,7 +166,7 @@ services:
   jaeger:
     <<: *defaults
     profiles: [tracing]
-    image: ${JAEGER_IMAGE:-jaegertracing/jaeger:2.14.1}
+    image: ${JAEGER_IMAGE:-jaegertracing/jaeger:2.23.0}
     mem_limit: 1g
     environment: {JAEGER_LISTEN_HOST: 0.0.0.0}
     networks: [front]
@@ -175,7 +176,7 @@ services:
   prometheus:
     <<: *defaults
     profiles: [monitoring]
-    image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.7.3}
+    image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3}
     command:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.tsdb.path=/prometheus
@@ -192,7 +193,7 @@ services:
   grafana:
     <<: *defaults
     profiles: [monitoring]
-    image: ${GRAFANA_IMAGE:-grafana/grafana:12.3.2}
+    image: ${GRAFANA_IMAGE:-grafana/grafana:12.4}
     mem_limit: 512m
     depends_on: [prometheus]
     environment:
@@ -230,7 +231,7 @@ services:
   sso:
     <<: *defaults
     profiles: [sso]
-    image: ${KEYCLOAK_IMAGE:-keycloak/keycloak:26.4.7}
+    image: ${KEYCLOAK_IMAGE:-keycloak/keycloak:26.8}
     command: [start-dev, --import-realm]
     # Keycloak stores its realm in the container. A new container imports the realm again.
     read_only: false

@@ -14,7 +14,7 @@ services:
       postgres: {condition: service_healthy}
 
   postgres:
-    image: ${POSTGRES_IMAGE:-postgres:17.7-alpine}
+    image: ${POSTGRES_IMAGE:-postgres:17-alpine}
     restart: unless-stopped
     user: "70:70"
     cap_drop: [ALL]

@@ -23,7 +23,8 @@ spec:
           type: RuntimeDefault
       containers:
         - name: check
-          image: redis:7.4.11-alpine
+          image: redis:8-alpine
+          imagePullPolicy: Always
           command: [redis-check-aof, /backup/appendonlydir/appendonly.aof.manifest]
           resources:
             requests: {cpu: 250m, memory: 256Mi}

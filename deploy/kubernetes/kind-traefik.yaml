@@ -65,7 +65,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: traefik
-          image: traefik:v3.7.1
+          image: traefik:v3
           args:
             - --entryPoints.web.address=:8000
             - --providers.kubernetesIngress=true

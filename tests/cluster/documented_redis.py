@@ -19,6 +19,7 @@ from tests.support.docs import ROOT, code_blocks
 from tests.support.ports import free_port
 from tests.support.processes import Process, StartProcess
 from tests.support.programs import find_program
+from tests.support.servers import server_binary
 from tests.support.waiting import eventually_sync
 
 PAGE = ROOT / "docs" / "operations" / "high-availability.md"
@@ -52,7 +53,7 @@ class DocumentedRedis:
 
     def paste(self, commands: str) -> str:
         """Runs shell commands, and returns what they print."""
-        folders = (Path(sys.executable).parent, Path(find_program("redis-cli")).parent, os.environ["PATH"])
+        folders = (Path(sys.executable).parent, server_binary("redis").path.parent, os.environ["PATH"])
         env = {"PATH": os.pathsep.join(map(str, folders)), "REDISCLI_AUTH": ADMIN["password"]}
         ended = subprocess.run(
             ["sh", "-ec", commands], cwd=self._folder, env=env, capture_output=True, text=True, timeout=60, check=False

@@ -8,7 +8,7 @@ from tests.console.browsing import Visitor
 
 PINNED = {
     "vendor/htmx.min.js": "fd25ba3fe5e44768756f23862a6daa4f928192199a121e825e882e719bc8aabd",
-    "vendor/swagger-ui-bundle.js": "b164c5a22535e40dae08c00271674a67e437ec195098c55fcedf8ffac7ac3c88",
+    "vendor/swagger-ui-bundle.js": "df4eeb667131e1a1811d3cace2ce9fa9a8ed5f7ba0bfabba221d34f1de6781de",
     "vendor/swagger-ui.css": "7eb9f5a125e4bc9b3f0b71869b66d1a3d7c501f972f53d44ef91c2ae6c5bda5e",
 }
 

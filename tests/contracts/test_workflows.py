@@ -11,7 +11,7 @@ from tests.support.docs import ROOT
 
 pytestmark = pytest.mark.slow
 
-WATCHED = dict(re.findall(r"^FROM (\w+):(\S+)", (ROOT / ".github/base-images/Dockerfile").read_text(), re.MULTILINE))
+WATCHED = dict(re.findall(r"^FROM ([\w/]+):(\S+)", (ROOT / ".github/base-images/Dockerfile").read_text(), re.MULTILINE))
 
 
 def needs_system_programs(target):
@@ -30,9 +30,17 @@ def test_only_the_jobs_that_need_system_programs_install_them():
 
 @pytest.mark.parametrize("image", WATCHED)
 def test_every_file_has_the_tag_that_dependabot_watches(image):
-    pattern = re.compile(rf"{image}(?::|\s+newTag: )(\d+\.[\w.-]+)")
+    pattern = re.compile(rf"(?:image: |IMAGE[=:]-?|FROM |name: |`){image}(?::|\s+newTag: )(v?\d[\w.-]*)")
 
     found = [(path, tag) for path, text in texts().items() for tag in pattern.findall(text)]
 
     assert found
     assert [(path, tag) for path, tag in found if tag != WATCHED[image]] == []
+
+
+def test_dependabot_watches_every_image_that_we_ship():
+    pattern = re.compile(r"^\s*image: (?:\$\{\w+:-)?([\w/]+):", re.MULTILINE)
+
+    shipped = {image for path, text in texts().items() if path.startswith("deploy/") for image in pattern.findall(text)}
+
+    assert shipped == set(WATCHED) - {"python"}

@@ -70,6 +70,7 @@ class ShippedRedis:
         self.port = port
         self.data = root / "data"
         self.process: Process | None = None
+        self.program = server_binary("redis").path
         root.mkdir(exist_ok=True)
 
     @property
@@ -84,7 +85,7 @@ class ShippedRedis:
         """Returns true when Redis passes its health check, or false when the container has ended."""
         assert not self.is_running
         self._mount(container)
-        path = f"{Path(server_binary('redis').path).parent}{os.pathsep}{os.environ['PATH']}"
+        path = f"{self.program.parent}{os.pathsep}{os.environ['PATH']}"
         argv = [*map(self.substitute, container.command), "--port", str(self.port), "--bind", "127.0.0.1"]
         log = self.root / "redis.log"
         log.write_text("")

@@ -10,6 +10,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 import redis
@@ -20,6 +21,7 @@ from tests.deploy.platforms import CommandFailed, Compose, Kubernetes
 from tests.support import eventually_sync
 from tests.support.docs import code_blocks
 from tests.support.leaseforge_processes import LEASEFORGE, PASSWORD
+from tests.support.programs import find_program
 
 pytestmark = [pytest.mark.system, pytest.mark.linux]
 
@@ -201,6 +203,26 @@ def test_data_outlives_restart_crash_rewrite_and_restore(install, kind):
     use(platform, "after-backup")
     restore(platform)
     assert observe(platform, credentials) == before
+    assert info(platform)["unexpected_error_replies"] == 0
+    assert_refuses_anonymous_clients(platform)
+
+
+def test_redis_8_opens_the_files_of_redis_7_and_keeps_the_data(install):
+    platform = install(Compose)
+    credentials = use(platform, "in-the-snapshot")
+    fill_until_rewrite(platform)
+    credentials |= use(platform, "after-the-snapshot")
+    before = observe(platform, credentials)
+
+    platform.redis.program = Path(find_program("redis-server"))
+    platform.restart_redis()
+    assert observe(platform, credentials) == before
+    assert info(platform)["redis_version"].startswith("8.")
+
+    accepted = kill_under_load(platform)
+    assert observe(platform, credentials) == before
+    with Client(platform.url("producer")) as client:
+        assert [client.result(job_id, timeout=90) for job_id in accepted] == [None] * len(accepted)
     assert info(platform)["unexpected_error_replies"] == 0
     assert_refuses_anonymous_clients(platform)
 

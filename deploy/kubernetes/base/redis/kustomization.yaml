@@ -18,4 +18,4 @@ configMapGenerator:
         app.kubernetes.io/name: leaseforge-redis
 images:
   - name: redis
-    newTag: 7.4.11-alpine
+    newTag: 8-alpine

@@ -36,6 +36,9 @@ spec:
       containers:
         - name: redis
           image: redis
+          # A node may have an older image under the same tag, and an older Redis may not read newer files.
+          imagePullPolicy: Always
+          # This replaces the image's entry point, so Redis loads none of its modules.
           command: [sh, /etc/redis/start-redis, /etc/leaseforge/secrets/users.acl, /etc/redis/redis.conf]
           ports:
             - name: redis

@@ -37,6 +37,12 @@ _unserved_names = (f"queue-{number:02}" for number in itertools.count(1))
 _served_names = iter(_SERVED)
 
 
+def find_chromium() -> str | None:
+    """Returns the machine's Chromium. The headless shell comes first, because it needs half the CPU time."""
+    names = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
+    return next(filter(None, map(shutil.which, names)), None)
+
+
 @pytest.fixture(scope="session")
 def product(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Product]:
     """The installation all stories share, under a path prefix, with a worker for the queues of `served_queue`."""
@@ -67,7 +73,7 @@ def pages(product: Product) -> list[str]:
 def browser() -> Iterator[Browser]:
     """Chromium: the machine's own, else the one Playwright brought."""
     with sync_playwright() as playwright:
-        found = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+        found = find_chromium()
         if found is None and not Path(playwright.chromium.executable_path).exists():
             unavailable("no Chromium on this machine: `make browser` installs one")
         expect.set_options(timeout=PATIENCE_MS)

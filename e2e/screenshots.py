@@ -11,7 +11,7 @@ from pathlib import Path
 
 from playwright.sync_api import Browser, Page, sync_playwright
 
-from e2e.conftest import FLAGS
+from e2e.conftest import FLAGS, find_chromium
 from e2e.console import Console
 from e2e.demo import running_demo
 from e2e.furnishing import furnish
@@ -24,7 +24,7 @@ FOLDER = Path(__file__).resolve().parents[1] / "docs" / "screenshots"
 def main() -> None:
     """Takes all pictures."""
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=FLAGS)
+        browser = playwright.chromium.launch(executable_path=find_chromium(), args=FLAGS)
         with tempfile.TemporaryDirectory() as folder, running(Path(folder)) as product:
             jobs = furnish(product)
             take_tour(sign_in(browser, product.url), jobs["job-dead"])

@@ -1,14 +1,17 @@
 """Reads submitted forms."""
 
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Annotated, TypeVar
 
 from litestar.enums import RequestEncodingType
 from litestar.params import Body
 
+from leaseforge.common.times import parse_local_time
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_console.console import ConsoleRequest
+from leaseforge_console.filters import TIME_ZONE
 
 MAX_TEXT = 1_000
 MAX_LINES_TEXT = 2_000_000
@@ -71,6 +74,14 @@ async def read_form(request: ConsoleRequest) -> FormData:
     """Reads the text fields of a request and ignores files."""
     form = await request.form()
     return FormData([(name, value) for name, value in form.multi_items() if isinstance(value, str)])
+
+
+def parse_future_time(text: str, field: str) -> datetime:
+    """Reads a time in the user's zone. Raises BadInput unless it is in the future."""
+    time = parse_local_time(text, TIME_ZONE.get(), field=field)
+    if time <= datetime.now(UTC):
+        raise BadInput([FieldProblem(field, "must be in the future")])
+    return time
 
 
 def by_field(error: BadInput) -> dict[str, str]:

@@ -5,14 +5,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import datetime
 
-from leaseforge.common.times import parse_local_time
 from leaseforge.core.transitions.queue_actions import check_pause_end
 from leaseforge.model.schedule import to_unix_ms
 from leaseforge_auth.audit.action import action_of
 from leaseforge_console import htmx
 from leaseforge_console.context import RequestContext
-from leaseforge_console.filters import TIME_ZONE
-from leaseforge_console.forms import FormData
+from leaseforge_console.forms import FormData, parse_future_time
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import Table, TableQuery
 from leaseforge_control.actions.context import ActionContext
@@ -32,7 +30,7 @@ def read_until(form: FormData) -> datetime | None:
     """Reads the optional end in the user's time zone. Raises BadInput, before any row is changed."""
     if not (text := form.text("until")):
         return None
-    until = parse_local_time(text, TIME_ZONE.get(), field="until")
+    until = parse_future_time(text, "until")
     check_pause_end(to_unix_ms(until, "until"), round(time.time() * 1000))
     return until
 

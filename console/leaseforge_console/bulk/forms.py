@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from leaseforge.common.times import parse_local_time
 from leaseforge.features.bulk.model import (
     RUN_ACTIONS,
     WATCHED_ACTIONS,
@@ -17,8 +16,7 @@ from leaseforge.features.bulk.model import (
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.query import ANY_CHILD, MAX_QUERY_LENGTH, JobQuery, Term, parse_query
-from leaseforge_console.filters import TIME_ZONE
-from leaseforge_console.forms import FormData
+from leaseforge_console.forms import FormData, parse_future_time
 
 TRIAL_JOBS = 10
 TYPE_COUNT_ABOVE = 1_000
@@ -64,7 +62,7 @@ def _read_group(text: str) -> BulkGroup:
 def read_change(name: str, text: str) -> BulkChange:
     """Reads the new queue, priority or time. Raises BadInput."""
     if name == "at":
-        return BulkChange(at=parse_local_time(text, TIME_ZONE.get(), field=name))
+        return BulkChange(at=parse_future_time(text, name))
     if name == "priority":
         try:
             return BulkChange(priority=int(text))

@@ -107,8 +107,6 @@ async def _change(ctx: RequestContext, job: Job, change: BulkChange, action_id: 
         action = jobs.reprioritise_job(ctx.action, job.id, action_id=action_id, priority=change.priority)
         return await run_action(ctx, job.id, action, f"Priority changed to {change.priority}.")
     now = (await ctx.snapshot()).now
-    if change.at and change.at < now:
-        raise BadInput([FieldProblem("at", "must be in the future")])
     action = jobs.reschedule_job(ctx.action, job.id, action_id=action_id, at=change.at)
     return await run_action(ctx, job.id, action, f"Job rescheduled to {when(change.at or now, now)}.")
 

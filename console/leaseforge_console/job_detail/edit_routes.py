@@ -20,6 +20,8 @@ from leaseforge_console.job_detail.effects import list_effects
 from leaseforge_console.job_detail.json_text import Fault
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
+from leaseforge_console.payload_schema import check_schema, describe_mismatches, is_sent_anyway
+from leaseforge_console.task_defaults import read_task_defaults
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.jobs import edit_job, retry_job
 
@@ -51,6 +53,7 @@ async def review_changes(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
         "text": text,
         "diff": await asyncio.to_thread(views.compare, job, text),
         "is_changed": bool(edit),
+        "is_sent_anyway": is_sent_anyway(form),
         "effects": await ctx.store.run(list_effects(job, "retry" if job.state is JobState.DEAD else "promote")),
     }
     return await ctx.render("job_detail/review.html", page, _INFO)
@@ -107,7 +110,15 @@ def _version_of(ctx: RequestContext, job: Job) -> str:
 
 
 async def _apply_edit(ctx: RequestContext, job: Job, text: str, version: str) -> bytes | Fault | None:
-    return await asyncio.to_thread(views.apply_edit, job, text, is_seen=version == _version_of(ctx, job))
+    """Returns the new payload, None for the same one, or the reason to refuse it."""
+    edit = await asyncio.to_thread(views.apply_edit, job, text, is_seen=version == _version_of(ctx, job))
+    if isinstance(edit, Fault):
+        return edit
+    before = job.payload or b""
+    if mismatches := await check_schema(ctx.store, await ctx.form(), job.type, edit or before):
+        return Fault(describe_mismatches(mismatches), is_mismatch=True)
+    defaults = await read_task_defaults(ctx.store, job.type, job.queue)
+    return views.KEY_CHANGED if edit and defaults.changes_key(job.key, before, edit) else edit
 
 
 async def _read_job(ctx: RequestContext, job_id: str) -> Job:

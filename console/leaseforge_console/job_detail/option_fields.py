@@ -5,11 +5,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from leaseforge.common.times import parse_duration, parse_local_time
+from leaseforge.common.times import parse_duration
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.option_types import DurabilityChoice, Duration, Flag, Number, OptionType, Tags, Time, Whole
 from leaseforge.model.options import REQUEST_OPTIONS
 from leaseforge_console.filters import TIME_ZONE
+from leaseforge_console.forms import parse_future_time
 
 FIELD_NAMES = frozendict({name: name for name in REQUEST_OPTIONS} | {"key": "job_key", "unique": "unique_key"})
 """The field of each option. The field `key` identifies the form."""
@@ -72,7 +73,7 @@ def _parse(option_type: OptionType, text: str, field: str) -> object:
         case Duration():
             return parse_duration(text, field=field)
         case Time():
-            return parse_local_time(text, TIME_ZONE.get(), field=field)
+            return parse_future_time(text, field)
         case Whole() | Number():
             if not _INTEGER.fullmatch(text):
                 raise BadInput([FieldProblem(field, "must be a whole number")])

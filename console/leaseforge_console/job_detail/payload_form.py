@@ -2,17 +2,15 @@
 
 import math
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import date, datetime, time, timedelta
-from decimal import Decimal
 from typing import Any, Literal
-from uuid import UUID
 
 import msgspec
 
 from leaseforge.common.text import truncate
-from leaseforge_console.job_detail.json_text import find_json_error, pretty
+from leaseforge_console.job_detail.json_text import FORM_MASK, find_json_error, find_mask, pretty
+from leaseforge_console.payload_schema import FORMATS, Mismatch, has_format
 from leaseforge_console.payloads import visible
 
 MAX_FIELDS = 40
@@ -27,25 +25,13 @@ _KINDS: Mapping[str, Literal["text", "integer", "number", "boolean"]] = {
     "number": "number",
     "boolean": "boolean",
 }
-_FORMATS: Mapping[str, tuple[type, str]] = {
-    "date": (date, "a date, as in 2027-03-14"),
-    "date-time": (datetime, "a date and time, as in 2027-03-14T09:30:00Z"),
-    "time": (time, "a time, as in 09:30:00Z"),
-    "duration": (timedelta, "a duration, as in PT90S"),
-    "uuid": (UUID, "a UUID"),
-    "decimal": (Decimal, "a number, as in 12.50"),
-}
-"""The formats of strings that the form checks."""
 
 Kind = Literal["text", "integer", "number", "boolean", "choice", "json"]
 
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """One member of the payload. `input_name` is its name in the form; `choices` are JSON values as texts.
-
-    `low` and `high` bound numbers, `shortest` and `longest` the characters of a text.
-    """
+    """One member of the payload. `input_name` is its name in the form; `choices` are JSON values as texts."""
 
     name: str
     input_name: str
@@ -54,10 +40,6 @@ class Field:
     required: bool
     hint: str
     choices: tuple[str, ...] = ()
-    low: float | None = None
-    high: float | None = None
-    shortest: int | None = None
-    longest: int | None = None
     format: str = ""
     value: str = ""
     problem: str = ""
@@ -65,7 +47,7 @@ class Field:
     @property
     def input_type(self) -> str | None:
         """A date input would drop an invalid value."""
-        return "date" if self.format == "date" and (not self.value or _has_format(self.value, "date")) else None
+        return "date" if self.format == "date" and (not self.value or has_format(self.value, "date")) else None
 
     @property
     def options(self) -> list[tuple[str, str]] | None:
@@ -121,14 +103,25 @@ def payload_of(form: PayloadForm, texts: Mapping[str, str]) -> tuple[str, dict[s
     for field in form.fields:
         text = texts.get(field.input_name, "")
         if not text.strip():
-            if field.required:
-                problems[field.input_name] = "is required"
             continue
         written, problem = _encode(field, text)
         if problem:
             problems[field.input_name], written = problem, _json(text)
+        if find_mask(written):
+            problems[field.input_name] = "has a masked value: enter the real one"
         parts.append(f"{_json(field.name)}:{written}")
     return pretty("{" + ",".join(parts) + "}"), problems
+
+
+def place_mismatches(form: PayloadForm, mismatches: Sequence[Mismatch]) -> dict[str, str]:
+    """Returns the first error of each field by input name. Returns no error if an error belongs to no field."""
+    names: dict[object, str] = {(field.name,): field.input_name for field in form.fields}
+    problems: dict[str, str] = {}
+    for each in mismatches:
+        if each.path[:1] not in names:
+            return {}
+        problems.setdefault(names[each.path[:1]], str(each) if each.path[1:] else each.rule)
+    return problems
 
 
 def payload_of_texts(texts: Mapping[str, str]) -> str:
@@ -150,7 +143,11 @@ def texts_of(form: PayloadForm, payload: str) -> dict[str, str] | None:
     texts = {}
     for name, raw in members.items():
         field = by_name.get(name)
-        text = _format(field, bytes(raw).decode().strip()) if field is not None else None
+        written = bytes(raw).decode().strip()
+        if field is not None and field.kind != "json" and written == _json(FORM_MASK):
+            texts[field.input_name] = FORM_MASK
+            continue
+        text = _format(field, written) if field is not None else None
         if field is None or text is None or not text.strip() or _encode(field, text)[1]:
             return None
         texts[field.input_name] = text
@@ -163,15 +160,7 @@ def _field(number: int, name: str, member: Mapping[str, Any], defs: Mapping[str,
     if isinstance(choices, list) and 0 < len(choices) <= MAX_CHOICES:
         field = replace(field, kind="choice", choices=tuple(_json(choice) for choice in choices))
     elif kind := _KINDS.get(str(member.get("type"))):
-        field = replace(
-            field,
-            kind=kind,
-            low=_bound(member.get("minimum")),
-            high=_bound(member.get("maximum")),
-            shortest=_size(member.get("minLength")),
-            longest=_size(member.get("maxLength")),
-            format=str(member.get("format", "")) if kind == "text" else "",
-        )
+        field = replace(field, kind=kind, format=str(member.get("format", "")) if kind == "text" else "")
     return replace(field, hint=" ".join(_hints(field, member, defs)))
 
 
@@ -180,8 +169,8 @@ def _hints(field: Field, member: Mapping[str, Any], defs: Mapping[str, Any]) -> 
         yield description.strip()[:300].rstrip(".") + "."
     if field.kind == "json":
         yield f"As JSON{_name_members(member, defs)}."
-    if field.format in _FORMATS and field.format != "date":  # a date input shows the user's own format
-        yield f"Enter {_FORMATS[field.format][1]}."
+    if field.format in FORMATS and field.format != "date":  # a date input shows the user's own format
+        yield f"Enter {FORMATS[field.format][1]}."
     elif isinstance(format_ := member.get("format"), str):
         yield f"A {format_[:30]}."
     if isinstance(given := member.get("examples"), list) and given:
@@ -201,26 +190,11 @@ def _name_members(member: Mapping[str, Any], defs: Mapping[str, Any]) -> str:
     return f": {'a list of objects' if is_list else 'an object'} with {truncate(', '.join(members), 300)}"
 
 
-def _has_format(text: str, format: str) -> bool:
-    try:
-        msgspec.convert(text, _FORMATS[format][0])
-    except msgspec.ValidationError:
-        return False
-    return True
-
-
 def _encode(field: Field, text: str) -> tuple[str, str]:
     """Returns the input as JSON, and an error message."""
     match field.kind:
-        case "text" if field.format in _FORMATS:
-            is_valid = _has_format(text.strip(), field.format)
-            return _json(text.strip()), "" if is_valid else f"must be {_FORMATS[field.format][1]}"
         case "text":
-            if field.longest is not None and len(text) > field.longest:
-                return "", f"must be {field.longest:,} characters at most"
-            if field.shortest is not None and len(text) < field.shortest:
-                return "", f"must be {field.shortest:,} characters at least"
-            return _json(text), ""
+            return _json(text.strip() if field.format in FORMATS else text), ""
         case "integer" | "number":
             return _number(field, text.strip())
         case "boolean":
@@ -235,13 +209,8 @@ def _encode(field: Field, text: str) -> tuple[str, str]:
 def _number(field: Field, text: str) -> tuple[str, str]:
     if not (_WHOLE if field.kind == "integer" else _NUMBER).fullmatch(text):
         return "", "must be a whole number" if field.kind == "integer" else "must be a number, as in 12 or 0.5"
-    value = float(text)
-    if not math.isfinite(value):
+    if not math.isfinite(float(text)):
         return "", "is too large"
-    if field.low is not None and value < field.low:
-        return "", f"must be {field.low:g} at least"
-    if field.high is not None and value > field.high:
-        return "", f"must be {field.high:g} at most"
     # Keeps every digit, which a float would not.
     sign, digits = ("-" if text.startswith("-") else ""), text.lstrip("+-")
     whole, rest = re.match(r"(\d+)(.*)", digits).groups()  # type: ignore[union-attr]  # it has matched above
@@ -284,11 +253,3 @@ def _json(value: Any) -> str:
 
 def _plain(value: Any) -> str:
     return value[:100] if isinstance(value, str) and value else _json(value)[:100]
-
-
-def _bound(value: Any) -> float | None:
-    return value if isinstance(value, int | float) and not isinstance(value, bool) else None
-
-
-def _size(value: Any) -> int | None:
-    return value if isinstance(value, int) and not isinstance(value, bool) else None

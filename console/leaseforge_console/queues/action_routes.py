@@ -10,7 +10,6 @@ from urllib.parse import urlencode
 from litestar import Response, get, post
 from litestar.params import FromPath
 
-from leaseforge.common.times import parse_local_time
 from leaseforge.common.typed_text import trim
 from leaseforge.core.queries.held_keys import held_keys_call
 from leaseforge.core.queries.queues import QueueInfo, get_queue, read_each
@@ -21,9 +20,9 @@ from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.errors import CrossSiteRequest
 from leaseforge_console import edits, pauses, undo
 from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.filters import TIME_ZONE, plural, time_input, when
+from leaseforge_console.filters import plural, time_input, when
 from leaseforge_console.flash import Flash, Link
-from leaseforge_console.forms import FormData, FromForm, by_field
+from leaseforge_console.forms import FormData, FromForm, by_field, parse_future_time
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.queues import settings
@@ -63,7 +62,7 @@ async def pause_queue(ctx: Ctx, queue: FromPath[str]) -> Response[Any]:
     text, asks_for_key = form.text("until"), bool(form.text("asks_for_key"))
     key = trim(form.text("key")) if asks_for_key else form.text("key") or None
     try:
-        until = parse_local_time(text, TIME_ZONE.get(), field="until") if text else None
+        until = parse_future_time(text, "until") if text else None
         stored = pauses.find_queue_pause(info, key)
         if question := pauses.check_pause(form.text("seen"), stored, ctx.user, until, ctx.action.reason):
             return await _render_pause(ctx, info, key, {"seen": question}, asks_for_key=False)

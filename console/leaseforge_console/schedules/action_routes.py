@@ -14,10 +14,9 @@ from leaseforge_console import edits, htmx, pauses
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import plural, time_input
 from leaseforge_console.flash import Link
-from leaseforge_console.forms import by_field
+from leaseforge_console.forms import by_field, parse_future_time
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
-from leaseforge_console.schedules.form import parse_until
 from leaseforge_console.schedules.views import DeleteDialog, ResumeAllDialog, ScheduleDialog, ScheduleView
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import schedules as actions
@@ -39,7 +38,7 @@ async def pause_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str
     """Pauses a schedule, with or without an end. Asks again if the form showed another pause."""
     form, view, seen = await ctx.form(), await _read(ctx, schedule, queue), await ctx.read_seen()
     try:
-        until = parse_until(form.text("until")) if form.text("until") else None
+        until = parse_future_time(form.text("until"), "until") if form.text("until") else None
         if question := pauses.check_pause(
             seen, pauses.find_schedule_pause(view.info), ctx.user, until, ctx.action.reason
         ):
@@ -64,7 +63,7 @@ async def pause_all(ctx: Ctx) -> Response[Any]:
     """Pauses all schedules until a given time. They then resume automatically."""
     form = await ctx.form()
     try:
-        count = await actions.pause_all_schedules(ctx.action, parse_until(form.text("until")))
+        count = await actions.pause_all_schedules(ctx.action, parse_future_time(form.text("until"), "until"))
     except BadInput as error:
         page = ScheduleDialog(None, "", form.text("until"), form.text("reason"), " ".join(by_field(error).values()))
         return await ctx.render_dialog("schedules/confirm_pause_all.html", page, _PAGE, status=422)

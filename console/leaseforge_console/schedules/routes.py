@@ -1,5 +1,6 @@
 """The schedule pages, and the form that creates and edits a schedule."""
 
+import asyncio
 from contextlib import suppress
 from typing import Any
 
@@ -24,6 +25,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
+from leaseforge_console.payload_schema import check_schema
 from leaseforge_console.schedules import action_routes, views
 from leaseforge_console.schedules.form import ScheduleForm
 from leaseforge_console.schedules.views import ScheduleView
@@ -110,7 +112,9 @@ async def _stored_form(ctx: RequestContext, name: str, queue: str | None) -> Sch
     if info.is_declared:
         raise ScheduleInCode(name)
     defaults = await read_task_defaults(ctx.store, info.job.type, info.queue, is_schedule=True)
-    return ScheduleForm.of(info, defaults, with_payload=ctx.identity.can(Permission.PAYLOADS_READ))
+    return await asyncio.to_thread(
+        ScheduleForm.of, info, defaults, with_payload=ctx.identity.can(Permission.PAYLOADS_READ)
+    )
 
 
 async def _render_form(ctx: RequestContext, form: ScheduleForm, *, status: int = 200) -> Response[Any]:
@@ -119,14 +123,19 @@ async def _render_form(ctx: RequestContext, form: ScheduleForm, *, status: int =
 
 
 async def _save(ctx: RequestContext, form: ScheduleForm) -> Response[Any]:
-    form.fill(await ctx.form())
+    sent = await ctx.form()
+    form.fill(sent)
     if form.errors:
         return await _render_form(ctx, form, status=409)
     name = form.values["name"]
     try:
         if form.stored is None:
             await _check_name_is_free(ctx.store, name)
-        info = await actions.save_schedule(ctx.action, name, form.to_job(ctx.identity.creator), form.to_schedule())
+        job, when = await asyncio.to_thread(form.to_job, ctx.identity.creator), form.to_schedule()
+        if form.needs_check(job) and (mismatches := await check_schema(ctx.store, sent, job.type, job.payload)):
+            form.refuse_payload(mismatches)
+            return await _render_form(ctx, form, status=422)
+        info = await actions.save_schedule(ctx.action, name, job, when)
     except BadInput as error:
         form.errors = by_field(error)
         return await _render_form(ctx, form, status=422)

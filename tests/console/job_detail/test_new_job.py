@@ -266,9 +266,10 @@ async def test_a_worker_that_does_not_know_the_type_is_reported(operator: Visito
 def test_start_time_is_in_the_time_zone_of_the_user() -> None:
     context = copy_context()
     context.run(TIME_ZONE.set, ZoneInfo("Asia/Tokyo"))
-    draft = blank(queue="mail", job_type="echo").updated(texts={"at": "2026-01-01T09:00"})
+    year = datetime.now().year + 2
+    draft = blank(queue="mail", job_type="echo").updated(texts={"at": f"{year}-01-01T09:00"})
 
-    assert str(context.run(parse_job, draft, created_by="ada").at) == "2026-01-01 00:00:00+00:00"
+    assert str(context.run(parse_job, draft, created_by="ada").at) == f"{year}-01-01 00:00:00+00:00"
 
 
 async def test_duplicate_keeps_a_tag_with_a_secret_as_a_mask(operator, store):

@@ -142,14 +142,10 @@ def test_input_becomes_the_payload_without_its_empty_fields() -> None:
 @pytest.mark.parametrize(
     ("field", "text", "told"),
     [
-        ("number", "", "is required"),
         ("number", "1.0", "must be a whole number"),
         ("number", "\N{SUPERSCRIPT TWO}", "must be a whole number"),
-        ("number", "0", "must be 1 at least"),
-        ("number", "9" * 30, "must be 1e+12 at most"),
         ("number", "9" * 31, "must be a whole number"),
-        ("email", "ab", "must be 3 characters at least"),
-        ("email", "x" * 21, "must be 20 characters at most"),
+        ("number", "••••••", "has a masked value"),
         ("share", "NaN", "must be a number"),
         ("share", "1e999", "is too large"),
         ("size", "small", "must be a listed option"),

@@ -140,7 +140,7 @@ async def test_payload_that_is_nested_too_deep_is_refused(operator: Visitor) -> 
     answer = await operator.submit(NEW, **FORM, payload="[" * 200 + "]" * 200)
 
     assert answer.status_code == 422
-    assert "nested deeper than 128 levels" in answer.text
+    assert "Nested deeper than 128 levels" in answer.text
 
 
 async def test_edit_keeps_what_someone_else_has_changed_meanwhile(operator: Visitor, store: Store) -> None:

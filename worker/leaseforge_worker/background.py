@@ -4,6 +4,7 @@ import threading
 from abc import ABC, abstractmethod
 from typing import Self
 
+from leaseforge_worker.jobs.variables import copy_decimal_context
 from leaseforge_worker.runtime.event_loop import WorkerEventLoop
 
 _POLL_S = 0.005
@@ -40,7 +41,8 @@ class BackgroundRunner(ABC):
         without `stop`, other workers recover the running jobs when their leases end.
         """
         self._use()
-        self._thread = threading.Thread(target=self._run_in_thread, name="worker", daemon=True)
+        variables = copy_decimal_context()
+        self._thread = threading.Thread(target=self._run_in_thread, name="worker", daemon=True, context=variables)
         self._thread.start()
         try:
             while not self.is_claiming and self._thread.is_alive():

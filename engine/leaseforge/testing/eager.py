@@ -42,7 +42,7 @@ class EagerClient(Client):
     With `raises`, `enqueue` raises the exception of a dead job. Jobs that a task enqueues do not fail that task: the
     outermost `enqueue` raises their exception.
 
-    As in a worker, a task does not see the caller's context variables. With `copies_variables` it gets a copy of them.
+    Of the caller's context variables, a task gets only the context of `decimal`. With `copies_variables` it gets all.
     """
 
     def __init__(self, *, raises: bool = False, copies_variables: bool = False) -> None:
@@ -83,10 +83,10 @@ class EagerClient(Client):
 
     def _create_variables(self, attempt: EagerAttempt) -> Context:
         variables = copy_context() if self._copies_variables else Context()
+        variables.run(decimal.setcontext, decimal.getcontext().copy())
         pass_on_shared_connections(variables)
         if self._copies_variables:  # a copy already has the caller's traces
             variables.run(sentry.copy_scopes)
-            variables.run(decimal.setcontext, variables.run(decimal.getcontext).copy())
         else:
             variables.run(sentry.continue_trace, attempt.claimed.claim)
             if (span := tracing.current_span()) and tracing.read_program_settings().enabled:

@@ -46,13 +46,25 @@ def test_lazy_imports_hide_neither_tasks_nor_the_app(write, tmp_path):
     write("author_app.py", "from leaseforge import App\napp = App()\n")
     write(
         "author_lazy.py",
-        "lazy import not_installed\nlazy from author_app import app\nlazy from author_mail import send\n",
+        "lazy from missing import not_installed\nlazy from author_app import app\nlazy from author_mail import send\n",
     )
 
     with pytest.warns(UserWarning, match="author_lazy.not_installed is skipped"):
         registry = load_tasks(["author_lazy"], folder=tmp_path)
 
     assert (registry.names(), registry.app) == (("send",), sys.modules["author_app"].app)
+
+
+@pytest.mark.parametrize(
+    "statement", ["author_torch", "author_torch as torch", "author_torch.nn", "author_torch.nn as nn", "not_installed"]
+)
+def test_a_lazily_imported_module_stays_lazy(write, tmp_path, statement):
+    write("author_torch/__init__.py", "")
+    write("author_torch/nn.py", "")
+    write("author_lazy.py", f"{GOOD}lazy import {statement}\n")
+
+    assert load_tasks(["author_lazy"], folder=tmp_path).names() == ("b.two", "send")
+    assert "author_torch" not in sys.modules
 
 
 def test_a_lazy_import_of_a_broken_app_stops_the_start(write, tmp_path):

@@ -58,6 +58,8 @@ def three_cores(monkeypatch, tmp_path):
         ({}, {}, (3, 3600)),
         ({"worker_concurrency": 5, "worker_max_tasks_per_child": 10}, {}, (5, 3600)),
         ({"worker_pool": "threads"}, {}, (16, 3600)),
+        ({"worker_concurrency": "auto"}, {}, (3, 3600)),
+        ({"worker_concurrency": " Auto", "worker_pool": "threads"}, {}, (3, 3600)),
         ({}, {"given": ["concurrency", "drain_s"]}, (16, 30)),
         ({"worker_concurrency": 5, "worker_max_tasks_per_child": 10}, {"is_in_program": True}, (1, 30)),
         ({"worker_pool": "prefork"}, {"is_in_program": True}, (3, 3600)),
@@ -67,6 +69,13 @@ def test_slots_and_drain_time(app, invoice, settings, options, expected):
     app.conf.update(settings)
 
     assert defaults_of(app, **options) == expected
+
+
+def test_concurrency_that_is_no_number_is_refused(app, invoice):
+    app.conf.worker_concurrency = "many"
+
+    with pytest.raises(TaskError, match="must be a number or \"auto\", not 'many'"):
+        defaults_of(app)
 
 
 @pytest.mark.parametrize(("quota", "slots"), [("200000", 2), ("25000", 1), ("150000", 2), ("800000", 3), ("max", 3)])

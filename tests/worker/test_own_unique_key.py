@@ -2,14 +2,14 @@
 
 import pytest
 
-from leaseforge import BadInput, Client, Worker, current_context, default_client, task
+from leaseforge import BadInput, Client, Steps, Worker, current_context, default_client, task
 from leaseforge.client.default import redirect_to
 from leaseforge.testing import EagerClient
 
 pytestmark = pytest.mark.slow
 
 
-@task(unique=lambda export: export, max_attempts=1)
+@task(unique=lambda export: export)
 def poll(export: str, how: str, page: int = 1) -> bool | None:
     if page > 1:
         return None
@@ -24,14 +24,19 @@ def poll(export: str, how: str, page: int = 1) -> bool | None:
     return calls[how]().created
 
 
-@task(unique="feed", max_attempts=1)
+@task(unique="feed")
 async def poll_async() -> None:
     await poll_async.using(delay=60).aenqueue()
 
 
-@task(unique="feed", max_attempts=1, isolate=True)
+@task(unique="feed", isolate=True)
 def poll_isolated() -> None:
     poll_isolated.using(delay=60).enqueue()
+
+
+@task(unique="feed")
+def poll_in_step() -> None:
+    Steps().run("next", lambda: poll_in_step.using(delay=60).enqueue())
 
 
 @pytest.fixture
@@ -40,14 +45,16 @@ def client(redis_url):
         yield client
 
 
-def test_next_run_that_would_be_dropped_is_an_error(client):
-    jobs = [poll.job(how, how) for how in ("delay", "arguments", "many")] + [poll_async.job(), poll_isolated.job()]
+def test_next_run_that_would_be_dropped_ends_the_job_at_once(client):
+    others = [poll_async, poll_isolated, poll_in_step]
+    jobs = [poll.job(how, how) for how in ("delay", "arguments", "many")] + [each.job() for each in others]
     client.enqueue_many(jobs)
 
-    Worker([poll, poll_async, poll_isolated]).run_until_idle()
+    Worker([poll, *others]).run_until_idle()
 
-    for job in jobs:
-        assert "holds this key, so the new job would be dropped" in client.job(job.id).error.message
+    for job in (client.job(each.id) for each in jobs):
+        assert (job.state, job.attempts) == ("dead", 1)
+        assert "holds this key, so the new job would be dropped" in job.error.message
 
 
 @pytest.mark.parametrize(("how", "is_created"), [("same call", False), ("other key", True), ("follow-up", True)])

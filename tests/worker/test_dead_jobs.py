@@ -148,6 +148,7 @@ def timed(function):
 def connect(login, settings):
     sentry_sdk.add_breadcrumb(message=f"GET /orders?api_key={settings['api_key']}")
     sentry_sdk.set_extra("settings", settings)
+    sentry_sdk.set_context("connection", settings)
     short, other = ["mysql", "--password", "pw" + "!3"], settings["command"][-1]
     sentry_sdk.capture_message("connecting")
     try:
@@ -185,6 +186,7 @@ async def test_no_secret_reaches_sentry(store, redis_url, processes, tmp_path: P
     assert version == 2 or message["threads"]["values"][0]["stacktrace"]["frames"][-1]["function"] == "connect"
     variables = dead["exception"]["values"][-1]["stacktrace"]["frames"][-1]["vars"]
     assert (variables["login"], variables["settings"]["region"]) == (["'ada'", "'[masked]'"], "'eu'")
+    assert dead["contexts"]["connection"]["region"] == "eu"
     assert "canary" not in json.dumps(events)
     assert "pw!3" not in json.dumps(events)
 

@@ -4,9 +4,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from leaseforge.common import sentry_frames
+
 
 class LeaseforgeError(Exception):
     """Base class of all Leaseforge exceptions."""
+
+    def __init__(self, *args: object) -> None:
+        super().__init__(*args)
+        sentry_frames.register_processor()  # the program may have imported Sentry after its tasks and clients
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickles without `__init__`, because most subclasses take other arguments than their message."""

@@ -1,15 +1,13 @@
 """Masks the secrets in the Sentry events of a job. Sentry's own filter reads only the names of variables."""
 
-import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from traceback import walk_stack
 from typing import Any
 
 from leaseforge.common.redaction import MASK, is_secret, item_name, redacted_text
+from leaseforge.common.sentry_frames import attach_stack, list_frames, list_stacks
 from leaseforge.model.payloads import decode_result
 
 _TEXT_FIELDS = ("logentry", "message", "breadcrumbs", "extra")
-_OWN_PACKAGES = ("leaseforge", "leaseforge_worker")
 _QUOTES = "'\""
 """The SDK sends the `repr` of a string."""
 _MAX_DEPTH = 10
@@ -19,19 +17,20 @@ _MIN_SECRET_LENGTH = 6
 
 def mask_event(event: dict[str, Any], _hint: object, payload: bytes = b"") -> dict[str, Any]:
     """An event processor. A secret that the payload or a variable names is also masked where it has no such name."""
-    _attach_stack(event)
-    stacks = [stack for field in ("exception", "threads") for stack in (event.get(field) or {}).get("values", ())]
-    frames = [frame for stack in stacks for frame in (stack.get("stacktrace") or {}).get("frames", ())]
+    attach_stack(event)
+    stacks = list_stacks(event)
+    frames = [frame for stack in stacks for frame in list_frames(stack)]
     found = _find_secrets("", [_read_payload(payload), *(frame.get("vars") for frame in frames)])
     secrets = sorted(set(found), key=len, reverse=True)  # one may be a part of another
     for frame in frames:
-        if str(frame.get("module")).partition(".")[0] in _OWN_PACKAGES:
-            frame.pop("vars", None)  # they hold the arguments without their names
-        elif frame.get("vars"):
+        if frame.get("vars"):
             frame["vars"] = _mask("", frame["vars"], secrets)
     for stack in stacks:
         if stack.get("value"):
             stack["value"] = _mask("", stack["value"], secrets)
+    if contexts := event.get("contexts"):  # an id of the trace can look like a card number
+        masked = {name: _mask(name, value, secrets) for name, value in contexts.items() if name != "trace"}
+        event["contexts"] = contexts | masked
     return event | {field: _mask("", event[field], secrets) for field in _TEXT_FIELDS if field in event}
 
 
@@ -40,19 +39,6 @@ def _read_payload(payload: bytes) -> object:
         return decode_result(payload)
     except RecursionError:
         return None
-
-
-def _attach_stack(event: dict[str, Any]) -> None:
-    """Gives a message its stack without variables. The SDK would add it after all processors, with the variables."""
-    options = sys.modules["sentry_sdk"].get_client().options
-    if event.keys() & {"type", "exception", "stacktrace", "threads"} or not options.get("attach_stacktrace"):
-        return
-    frames = [
-        {"module": module, "abs_path": frame.f_code.co_filename, "function": frame.f_code.co_name, "lineno": line}
-        for frame, line in walk_stack(sys._getframe())
-        if not (module := str(frame.f_globals.get("__name__"))).startswith(("sentry_sdk.", __name__))
-    ]
-    event["threads"] = {"values": [{"stacktrace": {"frames": frames[::-1]}, "crashed": False, "current": True}]}
 
 
 def _find_secrets(name: str, value: object, depth: int = 0) -> Iterator[str]:

@@ -21,6 +21,7 @@ from leaseforge.client.default import redirect_to
 from leaseforge.django import Backend, task_job, task_options
 from leaseforge.django.adapter import Adapter
 from leaseforge.django.results import Payload
+from leaseforge.model.payload_shape import find_new_names, read_shape
 from leaseforge.testing import run_task
 from tests.support import eventually_sync
 from tests.support.published_tasks import publish
@@ -426,6 +427,12 @@ def test_new_arguments_never_reset_an_omitted_one(tasks, continues):
     result = run_task(task_job(tasks.crawl, 1, {"args": [2], "kwargs": {"continues": False}}, continues))
 
     assert (result.reason, "it omits `then`," in result.error.message) == ("bad_payload", True)
+
+
+def test_workers_learn_of_a_new_keyword_argument(tasks):
+    old, new = (read_shape(Adapter(each).task.list_schemas()) for each in (tasks.export, tasks.sync))
+
+    assert find_new_names({"kwargs": {"shop": "a", "token": "t"}}, old, new, with_defaults=False) == {"token"}
 
 
 def test_new_arguments_that_do_not_fit_are_named(tasks):

@@ -3,6 +3,7 @@
 import pytest
 
 from leaseforge.core.queries import task_catalog
+from leaseforge.model.payload_shape import read_shape
 from leaseforge.tasks.by_name import describe_task
 from leaseforge_control.jobs.enqueuer import Enqueuer
 
@@ -12,7 +13,9 @@ def publish(*tasks, queues=None, worker="w1", ttl_ms=60_000, age_ms=10_000, allo
     for task in tasks:
         task.prepare()
     options = {task.name: describe_task(task, allowed) for task in tasks}
-    publication = task_catalog.Publication(options, [task.queue for task in tasks] if queues is None else queues)
+    shapes = {task.name: read_shape(task.list_schemas()) for task in tasks}
+    served = [task.queue for task in tasks] if queues is None else queues
+    publication = task_catalog.Publication(options, served, shapes)
     return publication.call(worker, ttl_ms=ttl_ms, age_ms=age_ms, with_content=with_content)
 
 

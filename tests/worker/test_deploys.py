@@ -13,6 +13,7 @@ from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import SIGNATURES, system_key
 from leaseforge_worker.loops.registration import WorkerRegistration
 from tests.support import eventually
+from tests.support.published_tasks import publish
 from tests.worker import isolated_tasks
 from tests.worker.workers import a_worker, all_ended, counts, ended, enqueue, many, the_job, until
 
@@ -76,6 +77,60 @@ async def test_an_old_worker_does_not_hand_on_a_change_inside_an_argument(redis_
         job = await ended(store, job_id)
 
     assert (job.reason, job.attempts) == (reason, 1)
+
+
+@task(name="send", max_attempts=1)
+async def send_for_real(mail: Mail):
+    return "sent"
+
+
+@task(name="send", max_attempts=1)
+async def send_or_try(mail: NewMail):
+    return "tried" if mail.dry_run else "sent"
+
+
+@task
+async def try_many(count: int):
+    for _ in range(count):
+        current_context().enqueue(send_or_try.job(NewMail(dry_run=True)))
+
+
+async def test_old_worker_never_drops_a_field_that_the_first_job_of_a_new_worker_sets(redis_url, store):
+    async with AsyncClient(redis_url) as client, AsyncExitStack() as old:
+        await ready(await old.enter_async_context(a_worker(redis_url, send_for_real)))
+        await enqueue(store, try_many.using(queue="new").job(40))
+        async with a_worker(redis_url, send_or_try, try_many, queues="new,default", concurrency=1):
+            await until(lambda: count_jobs(client, "type:send state:retrying"))
+            await old.aclose()
+
+            assert await all_ended(store, 40) == {"completed": 40}
+
+        assert {(await client.job(job.id)).result async for job in client.jobs("type:send")} == {b'"tried"'}
+
+
+async def count_jobs(client, query):
+    return (await client.count_jobs(query)).total
+
+
+@pytest.mark.parametrize(
+    ("own", "job", "is_postponed"),
+    [
+        (send_for_real, send_or_try.job(NewMail(dry_run=True)), True),
+        (send_for_real, send_or_try.job(NewMail()), False),
+        (isolated_tasks.old_welcome, new_welcome.job("ada", language="en"), True),
+    ],
+)
+async def test_job_waits_for_a_newer_version_unless_it_has_only_its_defaults(redis_url, store, own, job, is_postponed):
+    async with a_worker(redis_url, own, lease_s=1.0) as worker:
+        await ready(worker)
+        await store.run(publish(job.task, age_ms=0))
+        await eventually(lambda: worker._tasks.changed_tasks)
+        [job_id] = await enqueue(store, job)
+
+        stored = await (first_attempt if is_postponed else ended)(store, job_id)
+
+    assert (stored.state is JobState.COMPLETED, stored.failures) == (not is_postponed, 0)
+    assert not is_postponed or "but a newer version does" in stored.history[0].error.message
 
 
 async def ready(worker):

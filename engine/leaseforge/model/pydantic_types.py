@@ -37,9 +37,9 @@ class PydanticType(type):
         except pydantic.ValidationError as error:
             raise ValueError(describe_errors(error, skipped=1)) from None
 
-    def json_schema(cls) -> dict[str, Any]:
+    def json_schema(cls, *, by_alias: bool) -> dict[str, Any]:
         """Returns the JSON Schema of the annotation."""
-        schema = cls.adapter.json_schema(by_alias=False)
+        schema = cls.adapter.json_schema(by_alias=by_alias)
         return {**schema["prefixItems"][0], "$defs": schema.get("$defs", {})}
 
     def describe(cls) -> msgspec.inspect.Type | None:

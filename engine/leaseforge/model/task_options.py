@@ -128,6 +128,11 @@ class TaskVersion(msgspec.Struct, frozen=True, cache_hash=True):
 
     Otherwise it may belong to a service that restarts or has scaled to zero. Two services can share a package name.
     """
+    shape: bytes = b""
+    """The `Shape` of its payload as JSON, which only workers decode. Empty if it is not published."""
+    started_ms: int = 0
+    stopped_ms: int = 0
+    """Valid once its workers have stopped."""
 
     def serves(self, queue: str) -> bool:
         """Returns whether such a worker has taken jobs of this queue."""

@@ -103,7 +103,8 @@ class Application:
                 self.calls[path, NEXT_PAGE] += 1
                 if self.calls[path, NEXT_PAGE] == 1:
                     await self.end_lease(current_context())
-                return Continue(payload={"path": path + NEXT_PAGE, "parent": parent, "parent_step": parent_step})
+                kept = {"parent": parent, "parent_step": parent_step, "lines": lines, "invoice": invoice}
+                return Continue(payload={"path": path + NEXT_PAGE, **kept})
             return [path.rstrip(NEXT_PAGE), parent]
 
         return flow

@@ -11,6 +11,7 @@ import msgspec
 
 from leaseforge.model.errors import ScriptFault
 from leaseforge.model.keys import SYSTEM
+from leaseforge.model.payload_shape import Shape
 from leaseforge.model.task_options import EVERY_QUEUE, TaskCatalog, TaskOptions, TaskVersion, VersionState
 from leaseforge.store.base_store import BaseStore
 from leaseforge.store.call import Call, Plan, fixed_key, read_key_call, script_call
@@ -40,16 +41,26 @@ class _Version(msgspec.Struct):
 
 class _Content(msgspec.Struct):
     tasks: dict[str, str]
-    """The options as JSON text, which the script compares."""
+    """The options and the `shape` as JSON text, which the script compares."""
     queues: dict[str, int]
 
 
-class Publication:
-    """The options of a worker's tasks, and the queues that it serves."""
+class _WithShape(msgspec.Struct):
+    shape: msgspec.Raw = msgspec.Raw()
 
-    def __init__(self, tasks: Mapping[str, TaskOptions], queues: Sequence[str]) -> None:
-        encoded = {name: msgspec.json.encode(tasks[name]).decode() for name in sorted(tasks)}
-        self._version = sha256(msgspec.json.encode(encoded)).hexdigest()[:16]
+
+class Publication:
+    """The options and the shapes of a worker's tasks, and the queues that it serves."""
+
+    def __init__(
+        self, tasks: Mapping[str, TaskOptions], queues: Sequence[str], shapes: Mapping[str, Shape] = frozendict()
+    ) -> None:
+        encoded, identity = {}, []
+        for name in sorted(tasks):
+            options, shape = msgspec.to_builtins(tasks[name]), shapes.get(name, Shape()).cut()
+            encoded[name] = msgspec.json.encode(options | {"shape": shape}).decode()
+            identity.append((name, options, shape.list_names()))
+        self._version = sha256(msgspec.json.encode(identity)).hexdigest()[:16]
         self._content = msgspec.json.encode(_Content(encoded, dict.fromkeys(queues, 1)))
 
     def call(self, worker: str, *, ttl_ms: int, age_ms: int = 0, with_content: bool = True) -> Call[str]:
@@ -126,7 +137,11 @@ def _read_catalog(raw: Sequence[bytes]) -> TaskCatalog:
                 later = by_type.get(job_type, ())
                 shares_queue = task.queue in later_queues or any(each.options.queue in served for each in later)
                 is_replaced = state >= VersionState.STOPPED and (has_successor or shares_queue)
-                by_type[job_type] = (*later, TaskVersion(task, served, state, is_replaced))
+                shape = bytes(msgspec.json.decode(content.tasks[job_type], type=_WithShape).shape)
+                version = TaskVersion(
+                    task, served, state, is_replaced, shape, versions[name].start, versions[name].stop
+                )
+                by_type[job_type] = (*later, version)
             later_queues |= served
             later_tasks |= tasks
     return TaskCatalog(fields.get(b"revision", b"").decode(errors="replace"), by_type)

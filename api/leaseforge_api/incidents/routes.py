@@ -39,7 +39,7 @@ async def index(store: StoreDep, page: PageDep, in_state: InState = "open") -> P
 async def acknowledge(
     incident_id: FromPath[str], context: ActionCtx, data: JSONBody[ActionRequest | None] = None
 ) -> IncidentResponse:
-    """Shows others that you have seen the incident. It stays open."""
+    """Shows others that you have seen the incident. It stays open, and alerts again if it grows."""
     return _changed(context, await actions.acknowledge(context, incident_id))
 
 
@@ -47,7 +47,7 @@ async def acknowledge(
 async def mute(
     incident_id: FromPath[str], context: ActionCtx, data: JSONBody[MuteRequest | None] = None
 ) -> IncidentResponse:
-    """Hides the incident from the overview and the bell, for a time, until its count doubles, or as known."""
+    """Hides the incident from the overview and the bell, for a time, until its count grows, or as known."""
     if data and data.known:
         return _changed(context, await actions.mark_known(context, incident_id))
     return _changed(context, await actions.mute(context, incident_id, data.seconds if data else None))

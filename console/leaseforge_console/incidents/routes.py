@@ -26,6 +26,7 @@ from leaseforge_console.paths import HOME
 from leaseforge_console.tables import Pager, offset_pager
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import incidents as actions
+from leaseforge_control.incidents.lifecycle import growth_threshold
 from leaseforge_control.incidents.model import Incident, IncidentRecord
 from leaseforge_control.incidents.rules import rank
 from leaseforge_control.incidents.store import get_incident, list_incidents, list_open
@@ -98,8 +99,11 @@ async def show_incidents(
 
 @post("/incidents/{incident_id:str}/acknowledge", **performs(catalog.INCIDENT_ACKNOWLEDGE))
 async def acknowledge_incident(ctx: Ctx, incident_id: FromPath[str]) -> Response[Any]:
-    """Acknowledges an incident, unless someone else already has."""
-    if (user := (await _read(ctx, incident_id)).acknowledged_by) not in (None, ctx.user):
+    """Acknowledges an incident, unless it got worse or someone else already has."""
+    record = await _read(ctx, incident_id)
+    if record.id != incident_id:
+        return ctx.refuse(ctx.page_behind_dialog(_LIST), f"{_describe_worsening(record)} Nothing was changed.")
+    if (user := record.acknowledged_by) not in (None, ctx.user):
         return ctx.refuse(ctx.page_behind_dialog(_LIST), f"{user} has already acknowledged this incident.")
     await actions.acknowledge(ctx.action, incident_id)
     return ctx.redirect(ctx.page_behind_dialog(_LIST), "Acknowledged the incident.")
@@ -108,23 +112,23 @@ async def acknowledge_incident(ctx: Ctx, incident_id: FromPath[str]) -> Response
 @get("/incidents/{incident_id:str}/mute", **confirms(catalog.INCIDENT_MUTE))
 async def confirm_mute(ctx: Ctx, incident_id: FromPath[str]) -> Response[Any]:
     """Asks for the length of the mute."""
-    page = {"record": await _read(ctx, incident_id), "length": "hour", "reason": "", "question": ""}
-    return await ctx.render_dialog("incidents/confirm_mute.html", page, _PAGE)
+    record = await _read(ctx, incident_id)
+    return await _render_mute(ctx, record, "hour", "", _describe_worsening(record) if record.id != incident_id else "")
 
 
 @post("/incidents/{incident_id:str}/mute", **performs(catalog.INCIDENT_MUTE))
 async def mute_incident(ctx: Ctx, incident_id: FromPath[str]) -> Response[Any]:
-    """Mutes an incident, or marks it as known. Does not replace a mute that the page did not show."""
+    """Mutes an incident, or marks it as known. Asks again if it got worse, or has a mute that the page did not show."""
     form, record, back = await ctx.form(), await _read(ctx, incident_id), ctx.page_behind_dialog(_LIST)
     length = form.text("length") or "hour"
     if length not in (*_MUTE_S, "known"):
         raise BadInput([FieldProblem("length", f"must be one of {', '.join(_MUTE_S)}")])
-    if await _has_unseen_mute(ctx, record):
+    if (is_worse := record.id != incident_id) or await _has_unseen_mute(ctx, record):
+        change, effect = (_describe_worsening(record), "mute") if is_worse else (_MUTE_CHANGED, "replace")
         if length == "known":
-            return ctx.refuse(back, f"{_MUTE_CHANGED} Nothing was changed.")
-        question = f"{_MUTE_CHANGED} Confirm again to replace it."
-        page = {"record": record, "length": length, "reason": form.text("reason"), "question": question}
-        return await ctx.render_dialog("incidents/confirm_mute.html", page, _PAGE, status=409)
+            return ctx.refuse(back, f"{change} Nothing was changed.")
+        question = f"{change} Confirm again to {effect} it."
+        return await _render_mute(ctx, record, length, form.text("reason"), question, 409)
     if length == "known":
         record, text = await actions.mark_known(ctx.action, incident_id), "Marked as known. Its jobs are still counted."
     else:
@@ -171,6 +175,18 @@ async def _read(ctx: RequestContext, incident_id: str) -> IncidentRecord:
 
 async def _has_unseen_mute(ctx: RequestContext, record: IncidentRecord) -> bool:
     return record.is_muted and edits.is_outdated(await ctx.read_seen(), mute_id(record))
+
+
+def _describe_worsening(record: IncidentRecord) -> str:
+    return f"This incident got worse in the meantime. {record.realert_reason}".strip()
+
+
+async def _render_mute(
+    ctx: RequestContext, record: IncidentRecord, length: str, reason: str, question: str, status: int = 200
+) -> Response[str]:
+    threshold = growth_threshold(record.incident) if record.incident.count else None
+    page = {"record": record, "length": length, "reason": reason, "question": question, "threshold": threshold}
+    return await ctx.render_dialog("incidents/confirm_mute.html", page, _PAGE, status=status)
 
 
 async def _render_assign(

@@ -1,9 +1,11 @@
 """Saves, tests and deletes alert rules."""
 
 import secrets
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 
+import anyio
 from msgspec import structs
 
 from leaseforge.common.typed_text import lower_scheme, unquote
@@ -12,9 +14,10 @@ from leaseforge.model.schedule import clean_zone
 from leaseforge.observability import log_events
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.alerts.destinations import DestinationError
+from leaseforge_control.alerts.messages import list_handovers
 from leaseforge_control.alerts.model import AlertFilter, AlertRule, Message, find_problems
-from leaseforge_control.alerts.sender import AlertSender
-from leaseforge_control.alerts.store import change_rule, check_rule_exists, get_rule
+from leaseforge_control.alerts.sender import TIMEOUT_S, AlertSender
+from leaseforge_control.alerts.store import change_rule, check_rule_exists, get_rule, list_rules
 
 
 async def save_rule(
@@ -43,10 +46,24 @@ async def save_rule(
         # The new URL may repair the rule, so it gets the alerts that wait.
         return replace(rule, unsent=current.unsent, dropped=current.dropped) if current else rule
 
+    old = next((rule for rule in await context.store.run(list_rules()) if rule.name == name), None)
+    if old and old.announced and change(old).encrypted_url != old.encrypted_url:
+        # First, because both URLs may lead to one receiver, which must not close the new alerts.
+        context.note(left_open=await _close_announced(sender, old))
     rule = await context.store.run(change_rule(name, change))
     context.note(name=name, service=rule.service, url_given=bool(url))
     context.finish(log_events.ALERT_RULE_CHANGED, rule=name, action="save")
     return rule
+
+
+async def _close_announced(sender: AlertSender, rule: AlertRule) -> int:
+    """Returns the number of alerts that stay open. A broken or slow destination must not keep its URL from changing."""
+    messages = list_handovers(rule)
+    with anyio.move_on_after(TIMEOUT_S), suppress(DestinationError):
+        while messages:
+            await sender.send(rule, messages[-1])
+            messages.pop()
+    return len(messages)
 
 
 async def delete_rule(context: ActionContext, name: str) -> None:

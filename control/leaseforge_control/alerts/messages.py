@@ -52,6 +52,12 @@ def record_sent(rule: AlertRule, message: Message) -> AlertRule:
     return replace(rule, announced=announced, unsent=unsent, dropped=0 if key == _DROPPED else rule.dropped)
 
 
+def list_handovers(rule: AlertRule) -> list[Message]:
+    """Returns the closing messages for a destination that the rule leaves. Their incidents may still be open."""
+    text = f"The alert rule {rule.name} now sends to another destination."
+    return [Message("closed", id, f"Moved: {title}", text, "/incidents") for id, title in rule.announced.items()]
+
+
 def _find_current_ids(records: Sequence[IncidentRecord]) -> dict[str, str]:
     """The ids of the open incidents, by their first ids. A known one stays for weeks, so it counts as closed."""
     return {first_id(record.id): record.id for record in records if not record.is_known}

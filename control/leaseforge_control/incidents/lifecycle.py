@@ -2,8 +2,9 @@
 
 from dataclasses import replace
 from datetime import datetime, timedelta
+from itertools import dropwhile
 
-from leaseforge_control.incidents.model import Incident, IncidentRecord, first_id
+from leaseforge_control.incidents.model import MAX_EVENTS, Incident, IncidentRecord, first_id
 
 CLOSE_AFTER = timedelta(minutes=5)
 CLOSE_FLAPPING_AFTER = timedelta(minutes=30)
@@ -14,6 +15,8 @@ FLAPPING_WINDOW = timedelta(hours=1)
 """An incident that closed within this time counts as a repeat of the next one with its key."""
 REPEAT_DELAYS = tuple(timedelta(minutes=minutes) for minutes in (0, 15, 60, 240))
 """The least time between two alerts of an incident that no one has acknowledged, by its number of repeats."""
+MIN_GROWTH = 10
+_HAS_GROWN = "Its count has at least doubled."
 
 
 def advance(record: IncidentRecord, incident: Incident | None, now: datetime) -> IncidentRecord:
@@ -21,10 +24,12 @@ def advance(record: IncidentRecord, incident: Incident | None, now: datetime) ->
     before = record
     if record.muted_until and now >= record.muted_until:
         record = replace(record, muted_until=None, due_reason="Its mute has ended.")
+    if record.acknowledged_by and not record.acknowledged_until_count:  # a stored acknowledgement can lack it
+        record = replace(record, acknowledged_until_count=growth_threshold(record.incident))
     if incident is None:
         return _recover(record, now)
-    if record.muted_until_count and (incident.count or 0) >= record.muted_until_count:
-        record = replace(record, muted_until_count=None, due_reason="Its count has doubled.")
+    if _has_reached(incident, record.muted_until_count):
+        record = replace(record, muted_until_count=None, due_reason=_HAS_GROWN)
     record = replace(
         record,
         incident=incident,
@@ -43,6 +48,7 @@ def realert(record: IncidentRecord, reason: str, now: datetime) -> IncidentRecor
         record,
         id=f"{first_id(record.id)}-{number}",
         acknowledged_by=None,
+        acknowledged_until_count=None,
         muted_until=None,
         muted_until_count=None,
         realerted_at=now,
@@ -53,7 +59,27 @@ def realert(record: IncidentRecord, reason: str, now: datetime) -> IncidentRecor
 
 def mark_handled(record: IncidentRecord) -> IncidentRecord:
     """Notes that an operator has seen the incident as it is now. Whatever gets worse from here on alerts at once."""
-    return replace(record, was_critical=False, repeats=0, due_reason="")
+    threshold = growth_threshold(record.incident) if record.acknowledged_by else None
+    return replace(record, acknowledged_until_count=threshold, was_critical=False, repeats=0, due_reason="")
+
+
+def growth_threshold(incident: Incident) -> int:
+    """The count that ends an acknowledgement, or a mute without a time. A small count doubles too easily."""
+    count = incident.count or 0
+    return max(2 * count, count + MIN_GROWTH)
+
+
+def _has_reached(incident: Incident, threshold: int | None) -> bool:
+    return threshold is not None and (incident.count or 0) >= threshold
+
+
+def _has_new_event(before: Incident, incident: Incident) -> bool:
+    known, events = set(before.events), incident.events
+    if len(known) >= MAX_EVENTS and not known.isdisjoint(events):
+        # When events leave a full list, older ones that did not fit take their place.
+        events = tuple(dropwhile(lambda event: event not in known, events))
+    # A stored record can lack `events`.
+    return bool(known) and not known.issuperset(events)
 
 
 def _recover(record: IncidentRecord, now: datetime) -> IncidentRecord:
@@ -75,9 +101,9 @@ def _realert_if_due(before: IncidentRecord, record: IncidentRecord, now: datetim
         return record
     if before.is_muted:
         return realert(record, record.due_reason, now)
-    has_returned = before.cleared_at is not None
-    # A stored record can lack `events`.
-    has_new_event = bool(before.incident.events) and not set(record.incident.events) <= set(before.incident.events)
+    if _has_reached(record.incident, record.acknowledged_until_count):
+        return realert(record, _HAS_GROWN, now)
+    has_returned, has_new_event = before.cleared_at is not None, _has_new_event(before.incident, record.incident)
     if has_returned or has_new_event:
         record = replace(record, due_reason="It has returned." if has_returned else "It has happened again.")
     delay = REPEAT_DELAYS[min(record.repeats, len(REPEAT_DELAYS) - 1)]

@@ -9,7 +9,7 @@ from leaseforge.features.leases.running import STUCK_S, has_expired_lease
 from leaseforge.features.leases.stalls import BlockedLines, BlockedSchedule, StalledBatch, Stalls, StuckJobs
 from leaseforge.model.jobs import Job, JobState
 from leaseforge_auth.access.permissions import Permission
-from leaseforge_control.incidents.model import Action, Incident, jobs_unit
+from leaseforge_control.incidents.model import MAX_EVENTS, Action, Incident, jobs_unit
 
 _DOING = {
     JobState.RUNNING: "is still running",
@@ -40,7 +40,7 @@ def check_stalls(stalls: Stalls, now: datetime) -> Iterator[Incident]:
 
 
 def _stuck_jobs(stuck: StuckJobs) -> Incident:
-    job = stuck.oldest
+    job, count = stuck.oldest, len(stuck.jobs)
     if stuck.limit_s:
         reason = f"longer than the {format_duration(stuck.limit_s)} set for {job.queue}."
     elif stuck.usual:
@@ -54,9 +54,10 @@ def _stuck_jobs(stuck: StuckJobs) -> Incident:
         _open_job(job),
         queue=job.queue,
         subject=job.type,
-        count=stuck.count,
-        unit="job stuck" if stuck.count == 1 else "jobs stuck",
+        count=count,
+        unit=jobs_unit(count, "stuck"),
         since=job.started_at,
+        events=tuple(f"{each.id}:{each.started_ms:.0f}" for each in stuck.jobs[-MAX_EVENTS:]),
     )
 
 

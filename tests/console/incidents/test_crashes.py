@@ -12,8 +12,9 @@ from leaseforge.features.workers.crashes import record_crash
 from leaseforge.features.workers.model import WorkerState
 from leaseforge.features.workers.registration import register_worker
 from leaseforge_control.incidents.monitor import IncidentMonitor
+from leaseforge_control.incidents.store import list_open
 from leaseforge_control.live.snapshot_cache import read_snapshot
-from tests.api.support import worker_report
+from tests.api.support import evaluate_incidents, worker_report
 from tests.console.browsing import words
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
@@ -194,3 +195,31 @@ async def test_cancel_ends_the_job_of_the_last_worker(operator, queue, was_asked
     assert "Job cancelled." in words(page.text)
     assert queue.state(job_id) == "cancelled"
     assert " 1 Cancelled" in await operator.text("/console/workers/first")
+
+
+async def test_each_further_crash_of_an_acknowledged_incident_alerts_once(operator, store, queue, find_incidents):
+    async def acknowledge_if_alerted():
+        await evaluate_incidents(store)
+        [record] = [each for each in await store.run(list_open()) if each.incident.kind == "job_crashes"]
+        await operator.get("/console/incidents")
+        await operator.post(f"/console/incidents/{record.id}/acknowledge", {})
+        return not record.acknowledged_by
+
+    first = queue.add()
+    for name in ("a", "b"):
+        crash(queue, name, first)
+    assert [await acknowledge_if_alerted() for _ in range(2)] == [True, False]
+
+    crash(queue, "c", first, is_recovered=False)
+    assert await acknowledge_if_alerted()
+    queue.expire(first)
+    queue.sweep(max_recoveries=2)
+    assert (queue.state(first), await acknowledge_if_alerted()) == ("dead", False)
+
+    second = queue.add()
+    for name in ("d", "e"):
+        crash(queue, name, second)
+    assert await acknowledge_if_alerted()
+    incident = (await find_incidents())["job_crashes"]
+    assert (incident.count, incident.action.path) == (2, f"/jobs/{second}")
+    assert incident.cause.endswith("1 job is unfinished, and 1 is dead. Lost contact with 5 workers.")

@@ -1,5 +1,6 @@
 """The list of incidents, and the actions on the overview."""
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -30,7 +31,7 @@ async def test_muted_incident_leaves_overview_and_bell_but_stays_listed(operator
     listed = await operator.submit(f"{await open_incident(store)}/mute", length="doubled")
 
     regions = live_regions((await operator.get("/console")).text)
-    assert "Muted until the count reaches 2" in listed.text
+    assert "Muted until the count reaches 11" in listed.text
     assert "echo failed" not in regions["incidents"] + regions["bell"]
     assert "1 muted" in regions["incidents"]
 
@@ -42,6 +43,33 @@ async def test_stored_incident_of_a_kind_that_no_longer_opens_is_listed(viewer: 
 
     assert title in await viewer.text("/console/incidents")
     assert stored.job_type == ""
+
+
+async def test_stale_page_learns_that_the_incident_got_worse(operator: Visitor, store: Store) -> None:
+    warning = Incident("no_worker", "No worker runs mail", "", SEE_WORKERS, queue="mail", count=3)
+    [opened] = await store.run(sync_incidents([warning], datetime.now(UTC)))
+    await operator.get("/console/incidents")
+    [worse] = await store.run(sync_incidents([replace(warning, is_critical=True)], datetime.now(UTC)))
+    path, reason = f"/console/incidents/{opened.id}", "got worse in the meantime. It has turned critical."
+
+    refusal = await operator.get((await operator.post(f"{path}/acknowledge", {})).headers["location"])
+    question = await operator.post(f"{path}/mute", {"length": "day"})
+
+    assert f"{reason} Nothing was changed." in words(refusal.text)
+    assert f"{reason} Confirm again to mute it." in words(question.text)
+    assert f"/incidents/{worse.id}/mute" in question.text
+    assert await store.run(list_open()) == [worse]
+
+
+async def test_recovering_incident_shows_no_advice_and_no_count(viewer: Visitor, store: Store) -> None:
+    incident = Incident("no_worker", "No worker runs mail", "Start a worker.", SEE_WORKERS, count=3, unit="waiting")
+    for found in ([incident], []):
+        await store.run(sync_incidents(found, datetime.now(UTC)))
+
+    page = await viewer.text("/console/incidents")
+
+    assert "No worker runs mail Recovering" in page
+    assert "3 waiting" not in page
 
 
 async def test_unknown_assignee_keeps_the_dialog_open(operator: Visitor, store: Store) -> None:

@@ -158,7 +158,7 @@ async def test_old_ready_jobs_open_the_incident_at_once(store, queue):
     await evaluate_incidents(store)
 
     [incident] = await list_stored(store)
-    assert (incident.count, incident.unit) == (3, "jobs waiting")
+    assert (incident.count, incident.unit) == (4, "jobs waiting or overdue")
 
 
 def deploy(queue):

@@ -10,9 +10,9 @@ from leaseforge.features.workers.model import WorkerState
 from leaseforge_control.alerts.messages import MAX_UNSENT
 from leaseforge_control.background.alert_dispatcher import dispatch_alerts
 from leaseforge_control.incidents.alert_rules import check_alert_rules
-from leaseforge_control.incidents.model import Outage, Signals
+from leaseforge_control.incidents.model import MAX_EVENTS, Outage, Signals
 from leaseforge_control.incidents.rules import find_incidents
-from leaseforge_control.incidents.store import list_incidents, list_open, sync_incidents
+from leaseforge_control.incidents.store import change_incident, list_incidents, list_open, sync_incidents
 from tests.api.conftest import serving
 from tests.console.sample import snapshot, worker
 from tests.control.alerts.test_delivery import SENDER, WARNING, add_rule
@@ -83,13 +83,79 @@ async def test_a_warning_that_turns_critical_alerts_once_more(timeline, action, 
     assert [await timeline.find(each) for each in (TROUBLE, WORSE)] == [[], []]
 
 
-@pytest.mark.parametrize(("body", "count", "after_s"), [({"seconds": 60}, 4, 60), ({}, 8, 10)])
+@pytest.mark.parametrize(("body", "count", "after_s"), [({"seconds": 60}, 4, 60), ({}, 14, 10)])
 async def test_trouble_that_outlasts_its_mute_alerts_again(timeline, body, count, after_s):
     await timeline.find(WORSE)
     await timeline.act("mute", **body)
 
     assert await timeline.find(replace(WORSE, count=7)) == []
     assert await timeline.find(replace(WORSE, count=count), after_s=after_s) == AGAIN
+
+
+@pytest.mark.parametrize("action", ["acknowledge", "mute"])
+@pytest.mark.parametrize(("count", "threshold"), [(2, 12), (10, 20), (33, 66)])
+async def test_handled_trouble_alerts_again_when_it_has_doubled_and_grown_by_ten(timeline, action, count, threshold):
+    await timeline.find(replace(WORSE, count=count))
+    await timeline.act(action)
+
+    assert await timeline.find(replace(WORSE, count=threshold - 1), after_s=86_400) == []
+    assert await timeline.find(replace(WORSE, count=threshold)) == AGAIN
+    assert await timeline.find(replace(WORSE, count=10 * threshold)) == []
+
+
+async def test_a_stored_acknowledgement_without_a_threshold_gets_one_from_its_count(timeline):
+    await timeline.find(WORSE)
+    record = await timeline.record()
+    await timeline.store.run(change_incident(record.id, lambda stored: replace(stored, acknowledged_by="ada")))
+
+    assert await timeline.find(replace(WORSE, count=13)) == []
+    assert await timeline.find(replace(WORSE, count=14)) == AGAIN
+
+
+async def test_a_timed_mute_covers_the_growth_of_acknowledged_trouble(timeline):
+    await timeline.find(WORSE)
+    await timeline.act("acknowledge")
+    await timeline.act("mute", seconds=3600)
+
+    assert await timeline.find(replace(WORSE, count=2000)) == []
+
+
+async def test_old_events_that_move_into_a_full_list_send_no_alert(timeline):
+    def with_events(first):
+        return replace(WORSE, events=tuple(str(number) for number in range(first, first + MAX_EVENTS)))
+
+    await timeline.find(with_events(5))
+    await timeline.act("acknowledge")
+
+    assert await timeline.find(with_events(0)) == []
+    assert await timeline.find(with_events(1)) == AGAIN
+
+
+@pytest.mark.parametrize(("action", "status"), [("acknowledge", 404), ("mute", 404), ("assign", 200)])
+async def test_an_old_id_cannot_silence_trouble_that_got_worse(timeline, client, admin, action, status):
+    await timeline.find(TROUBLE)
+    old_id = (await timeline.record()).id
+    await timeline.find(WORSE)
+
+    answer = await client.post(f"/api/incidents/{old_id}/{action}", json={}, headers=admin)
+
+    record = await timeline.record()
+    assert (answer.status_code, record.acknowledged_by, record.is_muted) == (status, None, False)
+    assert record.id in answer.text
+
+
+@pytest.mark.parametrize(("status", "closed"), [(200, ["Moved: send failed"]), (503, [])])
+async def test_a_new_url_closes_the_alerts_of_the_old_one_if_that_works(timeline, client, admin, status, closed):
+    await timeline.find(WORSE)
+    (await client.put("/api/alerts/ops", json={"url": timeline.webhook.url}, headers=admin)).raise_for_status()
+    timeline.webhook.status = lambda _: status
+
+    with serve_webhook() as new:
+        (await client.put("/api/alerts/ops", json={"url": new.url}, headers=admin)).raise_for_status()
+        await timeline.find(WORSE)
+
+    assert [each["title"].partition("] ")[2] for each in timeline.webhook.accepted[1:]] == closed
+    assert new.events == ["opened"]
 
 
 async def test_acknowledged_trouble_that_returns_alerts_each_time(timeline):

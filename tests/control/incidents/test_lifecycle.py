@@ -159,12 +159,12 @@ async def test_operator_handles_an_incident(client: Client, admin: dict[str, str
 
     listed = await client.get("/api/incidents", headers=admin)
     [shown] = [item for item in listed.json()["items"] if item["id"] == opened.id]
-    assert (shown["assignee"], shown["count"], shown["muted_until_count"]) == (username, 9, 10)
+    assert (shown["assignee"], shown["count"], shown["muted_until_count"]) == (username, 9, 15)
     assert "private" not in listed.text
     assert 'leaseforge_incidents_open{severity="muted"} 1.0' in (await client.get("/metrics", headers=admin)).text
     entry = (await client.get("/api/audit", headers=admin)).json()["items"][0]
     assert (entry["action"], entry["target"], entry["reason"]) == ("incident.mute", opened.id, "deploy")
-    await sync(store, 20, replace(INCIDENT, count=10))
+    await sync(store, 20, replace(INCIDENT, count=15))
     records = await store.run(list_open())
     assert INCIDENT.key in [record.incident.key for record in records]
     assert not any(record.is_muted for record in records)

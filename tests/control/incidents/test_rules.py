@@ -93,6 +93,25 @@ def test_unsafe_redis_is_an_incident(fields: dict[str, Any], expected: str) -> N
     assert keys(servers=[replace(HEALTHY, **fields)]) == expected
 
 
+def test_unknown_type_counts_its_waiting_and_its_dead_jobs():
+    waiting = {"billing": {"charge_card": 3}}
+    signals = Signals(waiting_types=waiting, error_groups=[error_group(kind="unknown_type", size=40)])
+
+    [incident] = find_incidents(snapshot(queue("billing", ready=3), worker("billing")), signals)
+
+    assert (incident.count, incident.cause.endswith("3 jobs wait, and 40 are dead.")) == (43, True)
+    assert "state" in incident.action.path
+
+
+@pytest.mark.parametrize(("ready", "oldest_s", "count"), [(0, None, 10), (2000, 1, 2010), (2000, 90, 2010)])
+def test_queue_without_a_worker_keeps_its_start_and_counts_all_its_jobs(ready, oldest_s, count):
+    unserved = replace(queue(ready=ready, oldest_s=oldest_s), overdue=10, overdue_s=600)
+
+    [incident] = find_incidents(snapshot(unserved), Signals())
+
+    assert (incident.since, incident.count) == (ago(600), count)
+
+
 def test_every_failing_type_counts_the_jobs_that_are_still_dead() -> None:
     groups = [
         error_group(key="retried", size=0, total=3500),
@@ -203,7 +222,7 @@ def test_damaged_job_type_does_not_break_the_rules(job_type: str) -> None:
 def test_one_crash_opens_one_incident(crash, has_held, seen_ago_s, expected):
     lost = worker("billing", state=WorkerState.LOST, last_seen_at=ago(seen_ago_s))
     throughput = [Point(ago(9), 0, 0, 0, 0, 0, recovered=2, fenced=0)]
-    signals = Signals(throughput=throughput, crash_holders=[lost.id] * has_held, **crash)
+    signals = Signals(throughput=throughput, crash_holders={("billing", "pay"): [lost.id] * has_held}, **crash)
 
     assert " ".join(incident.kind for incident in find_incidents(snapshot(lost), signals)) == expected
 

@@ -76,6 +76,16 @@ async def test_job_is_stuck_after_its_threshold(
     assert incident.cause.endswith(cause)
 
 
+async def test_each_stuck_job_is_an_event(store):
+    await claim_job(store)
+    [first] = await find(store, after_s=601)
+    await claim_job(store)
+
+    [second] = await find(store, after_s=601)
+
+    assert set() < set(first.events) < set(second.events)
+
+
 async def test_job_with_an_expired_lease_is_not_stuck(store):
     await claim_job(store)
 

@@ -32,10 +32,10 @@ _UNFINISHED = (JobState.READY, JobState.RUNNING, JobState.SCHEDULED, JobState.RE
 
 @dataclass(frozen=True, slots=True)
 class StuckJobs:
-    """The jobs of one type and queue that run too long. `limit_s` is the queue's setting, if it has one."""
+    """The jobs of one type and queue that run too long, the oldest first. `limit_s` is the queue's setting, if any."""
 
     oldest: Job
-    count: int
+    jobs: Sequence[RunningJob]
     usual: UsualTime | None
     limit_s: float | None
 
@@ -121,7 +121,7 @@ def _find_stuck_jobs(queues: Sequence[QueueInfo], running: list[RunningJob], now
     usual = yield from get_usual_times((queue for queue, _ in stuck), now)
     oldest = yield from read_running_jobs([jobs[0] for jobs in stuck.values()][: limits.MAX_PAGE])
     return [
-        StuckJobs(job, len(jobs), usual.of(job.queue, job.type), by_name[job.queue].limits.stuck_after)
+        StuckJobs(job, jobs, usual.of(job.queue, job.type), by_name[job.queue].limits.stuck_after)
         for job in oldest
         if (jobs := stuck.get((job.queue, job.type)))
     ]

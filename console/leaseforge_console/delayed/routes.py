@@ -39,6 +39,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
+from leaseforge_control.diagnosis import will_need_worker
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.live.snapshot_cache import MIN_CACHED_SIZE
@@ -106,8 +107,8 @@ async def list_delayed(
     tab = tab if tab in TABS else ""
 
     def build(snapshot: Snapshot, data: _Data) -> DelayedPage:
-        overdue = [queue.name for queue in snapshot.unserved if queue.overdue and queue.delayed]
-        unserved = [name for name in overdue if query.allows("queue", name)]
+        queues = filter(will_need_worker, _queues_of(snapshot, query))
+        unserved = [queue for queue in queues if not snapshot.workers_of(queue.name)]
         return DelayedPage(search, seconds, tab, *data, query, unserved)
 
     try:

@@ -8,12 +8,13 @@ import pytest
 import redis
 
 from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.statistics.history import WEEK_S, BucketSize
 from leaseforge.features.statistics.releases import Release, record_releases
 from leaseforge.model.keys import SYSTEM
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from tests.api.support import expire_jobs, kill_job
+from tests.api.support import claim_job, expire_jobs, kill_job, roll_up_now, settle
 from tests.console.browsing import Visitor, words
 from tests.support.history import plant_runs
 from tests.support.live_queue import LiveQueue
@@ -116,3 +117,10 @@ async def test_table_lists_a_type_that_only_died_of_crashes(viewer: Visitor, red
         queue.sweep(max_recoveries=0)
 
         assert re.search(r"work 0 .* 100%", await viewer.text("/console/metrics?queue=mail&range=15m"))
+
+
+async def test_attempts_are_those_that_have_a_run_time(viewer: Visitor, store: Store, raw: redis.Redis) -> None:
+    await settle(store, await claim_job(store), Outcome.SNOOZE, delay_ms=60_000)
+    await roll_up_now(store, raw, "default")
+
+    assert re.search(r"echo 1 \S+ m?s", await viewer.text("/console/metrics?queue=default"))

@@ -6,9 +6,9 @@ import pytest
 from msgspec import structs
 
 from leaseforge import named_job
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
 from leaseforge.core.transitions.steps import signal_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
@@ -147,6 +147,28 @@ async def test_every_page_names_the_missing_worker(viewer, queue):
     metrics = (await viewer.get("/metrics")).text.splitlines()
     for name, value in {"overdue": 1, "ready": 0, "scheduled": 2, "consumers": 0}.items():
         assert f'leaseforge_queue_{name}{{queue="default"}} {value}.0' in metrics
+
+
+async def test_lists_name_the_missing_worker_before_a_job_is_due(viewer, store, queue):
+    queue.add(delay_ms=10 * MINUTE_MS)
+
+    assert "Needs attention default No worker for its 1 delayed job" in await viewer.text("/console/queues")
+    assert "No worker runs default." in await viewer.text("/console/delayed")
+    assert await find_alarms(store) == []
+
+
+@pytest.mark.parametrize(("cost", "group"), [(100, "No incident"), (7230, "Needs attention")])
+async def test_key_in_long_debt_needs_attention(viewer, store, queue, cost, group):
+    await report_worker(store, "one")
+    queue.run(configure_queue("default", {"key_rate": 1}))
+    queue.run(enqueue_jobs([new_job("echo", key="acme", cost=cost) for _ in range(2)]))
+    queue.settle(queue.claim_one(), Outcome.COMPLETE)
+    assert not queue.claim(1)
+
+    page = await viewer.text("/console/queues")
+
+    assert f"{group} default Limits per key hold back 1 job" in page
+    assert ("a key is in debt for another" in page) == (group == "Needs attention")
 
 
 async def test_old_ready_jobs_open_the_incident_at_once(store, queue):

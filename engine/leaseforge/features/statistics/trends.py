@@ -43,7 +43,8 @@ _LATE_S = 120
 class Summary:
     """Counts and percentiles. A percentile is None without measurements.
 
-    `failed` counts attempts, and `polled` those of them that had no error. The others count jobs.
+    `failed` counts attempts, and `polled` those of them that had no error. `attempts` counts all that have
+    a run time, also those that ended with a wait, a cancellation or a crash. The others count jobs.
     """
 
     completed: int = 0
@@ -55,6 +56,7 @@ class Summary:
     wait_p95_ms: float | None = None
     expired: int = 0
     polled: int = 0
+    attempts: int = 0
 
     @property
     def errored(self) -> int:
@@ -65,11 +67,6 @@ class Summary:
     def finished(self) -> int:
         """Completed and dead jobs."""
         return self.completed + self.dead
-
-    @property
-    def attempts(self) -> int:
-        """Attempts that completed or failed."""
-        return self.completed + self.failed
 
     @property
     def dead_share(self) -> float:
@@ -258,4 +255,5 @@ def _summarise(counts: TypeStatistics) -> Summary:
         wait_p95,
         counts.expired,
         counts.polled,
+        sum(counts.run),
     )

@@ -18,6 +18,7 @@ from tests.support.live_queue import LiveQueue
 pytestmark = pytest.mark.slow
 
 PRICE = Decimal("9.99")
+PRICES = [PRICE]
 MISSING = object()
 
 
@@ -45,30 +46,30 @@ def returning(value, annotation=MISSING, calls=None):
 
 @task(isolate=True)
 def isolated_price():
-    return PRICE
+    return PRICES
 
 
 @task
 async def async_price():
-    return PRICE
+    return PRICES
 
 
 @pytest.mark.parametrize(
-    "price", [task(returning(PRICE)), async_price, pytest.param(isolated_price, marks=pytest.mark.slow)]
+    "price", [task(returning(PRICES)), async_price, pytest.param(isolated_price, marks=pytest.mark.slow)]
 )
 def test_result_is_refused_until_it_has_its_annotation(client, work, price):
     job = client.enqueue(price.job())
     work(price)
 
-    with pytest.raises(TaskError, match=r"the Decimal in result .* Name its type in the return annotation"):
+    with pytest.raises(TaskError, match=r"the Decimal in result\[0\] .* Name its type in the return annotation"):
         client.result(job)
-    assert (client.job(job).result, client.result(job.id)) == (b'"9.99"', "9.99")
-    assert client.result(job.id, task(name=price.name)(returning(None, Decimal))) == PRICE
-    assert client.result(job.id, task(name=price.name)(returning(None, Any))) == "9.99"
+    assert (client.job(job).result, client.result(job.id)) == (b'["9.99"]', ["9.99"])
+    assert client.result(job.id, task(name=price.name)(returning(None, list[Decimal]))) == PRICES
+    assert client.result(job.id, task(name=price.name)(returning(None, Any))) == ["9.99"]
 
 
 def test_requeued_job_loses_the_mark_of_its_last_result(client, work):
-    job = client.enqueue(task(returning(PRICE)).job())
+    job = client.enqueue(task(returning(PRICES)).job())
     work(job.task)
     client.requeue(job)
     work(task(returning("free")))
@@ -88,21 +89,21 @@ def test_mark_of_a_large_result_keeps_the_record_compact_and_covers_all_parts(cl
 
 
 def doubling(price):
-    return task(name="double")(lambda: str(Steps().run("price", price) * 2))
+    return task(name="double")(lambda: str(Steps().run("price", price)[0] * 2))
 
 
 def test_step_is_refused_when_used_and_does_not_run_again_after_the_fix(client, work):
     calls = []
-    job = client.enqueue(doubling(returning(PRICE, calls=calls)).job())
+    job = client.enqueue(doubling(returning(PRICES, calls=calls)).job())
     work(job.task)
     client.retry(job)
     work(job.task)
     refused = client.job(job)
     client.retry(job)
-    work(doubling(returning(PRICE, Decimal, calls)))
+    work(doubling(returning(PRICES, list[Decimal], calls)))
 
     assert (refused.reason, "the Decimal in result" in refused.error.message) == ("bad_step", True)
-    assert (client.result(job), calls) == ("19.98", [PRICE])
+    assert (client.result(job), calls) == ("19.98", [PRICES])
 
 
 @pytest.mark.parametrize("use", [lambda row: isinstance(row, dict) and row["id"], json.dumps, lambda row: [row]])
@@ -113,26 +114,28 @@ def test_changed_result_cannot_be_skipped_or_passed_on(use):
 
 
 def calling(price):
-    return task(name="double")(lambda: str(Steps().call("price", price.job()) * 2))
+    return task(name="double")(lambda: str(Steps().call("price", price.job())[0] * 2))
 
 
 @pytest.mark.parametrize("queue", ["default", "other"])
 def test_child_is_refused_when_used_and_does_not_run_again_after_the_fix(client, work, queue):
     calls = []
-    untyped, typed = (task(queue=queue)(returning(PRICE, annotation, calls)) for annotation in (MISSING, Decimal))
+    untyped, typed = (
+        task(queue=queue)(returning(PRICES, annotation, calls)) for annotation in (MISSING, list[Decimal])
+    )
     job = client.enqueue(calling(untyped).job())
     work(job.task, untyped)
     reason = client.job(job).reason
     client.retry(job)
     work(calling(typed), typed)
 
-    assert (reason, client.result(job), calls) == ("bad_step", "19.98", [PRICE])
+    assert (reason, client.result(job), calls) == ("bad_step", "19.98", [PRICES])
 
 
 def test_mark_reaches_a_parent_whose_reply_was_lost(client, work, monkeypatch):
     receive = messages.receive_replies_call
     monkeypatch.setattr(messages, "receive_replies_call", lambda queue, _replies: receive(queue, []))
-    price = task(queue="other")(returning(PRICE))
+    price = task(queue="other")(returning(PRICES))
     job = client.enqueue(calling(price).job())
     work(job.task, price)
     client.run(check_children("default", at_once=True))
@@ -142,11 +145,11 @@ def test_mark_reaches_a_parent_whose_reply_was_lost(client, work, monkeypatch):
 
 
 def test_tests_refuse_the_outcomes_and_children_that_a_worker_refuses():
-    price, eager = task(returning(PRICE)), EagerClient()
-    waiting = task(name="wait")(lambda: Steps().wait_for("price") * 2)
+    price, eager = task(returning(PRICES)), EagerClient()
+    waiting = task(name="wait")(lambda: Steps().wait_for("price")[0] * 2)
 
     for parent in (doubling(price.function), calling(price), waiting):
-        assert run_task(parent.job(), steps={"price": PRICE}).reason == "bad_step"
+        assert run_task(parent.job(), steps={"price": PRICES}).reason == "bad_step"
     assert eager.job(eager.enqueue(calling(price).job())).reason == "bad_step"
 
 
@@ -154,20 +157,20 @@ def test_tests_refuse_the_outcomes_and_children_that_a_worker_refuses():
 @pytest.mark.parametrize("fix", ["type", "plain signal"])
 def test_signal_is_rejected_until_the_wait_has_its_type_or_a_plain_value(client, work, is_early, fix):
     def waiting(*annotation):
-        return task(name="wait")(lambda: str(Steps().wait_for("price", *annotation) * 2))
+        return task(name="wait")(lambda: str(Steps().wait_for("price", *annotation)[0] * 2))
 
     job = client.enqueue(waiting().job())
     if not is_early:
         work(job.task)
-    client.signal(job, "price", PRICE)
+    client.signal(job, "price", PRICES)
     work(job.task)
     error = client.job(job).error
     if fix == "plain signal":
-        client.signal(job, "price", "9.99")
+        client.signal(job, "price", ["9.99"])
     client.retry(job)
-    work(waiting(Decimal) if fix == "type" else job.task)
+    work(waiting(list[Decimal]) if fix == "type" else job.task)
 
-    assert "the Decimal in value would arrive as plain JSON. Pass its type to `wait_for`" in error.message
+    assert "the Decimal in value[0] would arrive as plain JSON. Pass its type to `wait_for`" in error.message
     assert client.result(job) == ("19.98" if fix == "type" else "9.999.99")
 
 
@@ -225,3 +228,34 @@ def test_model_that_would_convert_twice_is_refused_until_its_validators_are_safe
     assert run_task(in_step.job()).reason == "bad_step"
     assert run_task(in_signal.job(), steps={"price": Cents(amount=5)}).reason == "bad_step"
     assert run_task(in_signal.job(), steps={"price": {"amount": 5}}).result == 500
+
+
+@dataclass
+class Review:
+    order: int
+
+
+@dataclass
+class Fraud(Review):
+    loss: Decimal
+
+
+@task(isolate=True, queue="other")
+def review() -> Review:
+    return Fraud(1, PRICE)
+
+
+def test_subclass_survives_redis_as_a_step_a_child_a_signal_and_a_result(client, work):
+    @task
+    def ship() -> Review:
+        steps = Steps()
+        found = [steps.run("step", review.function), steps.call("child", review.job()), steps.wait_for("it", Review)]
+        assert found == [Fraud(1, PRICE)] * 3
+        return found[0]
+
+    job = client.enqueue(ship.job())
+    client.signal(job, "it", Fraud(1, PRICE))
+    work(ship, review)
+
+    assert client.result(job) == Fraud(1, PRICE)
+    assert client.result(job.id) == {"order": 1, "loss": "9.99"}

@@ -4,7 +4,7 @@ import inspect
 from collections.abc import Collection, Hashable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import is_dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from types import NoneType, UnionType
 from typing import (
     Annotated,
@@ -64,6 +64,26 @@ class Annotation:
         return has_pydantic_rules(self._root)
 
     @cached_property
+    def has_records(self) -> bool:
+        """True if it names a class with fields, at any depth."""
+        return bool(_find_records(self._all_types))
+
+    @cached_property
+    def records(self) -> list[type]:
+        """The classes with fields that the whole value may have."""
+        return _find_records(_members(self._root, opens_root_models=False))
+
+    @cached_property
+    def open_generics(self) -> list[type]:
+        """Those of `records` whose type arguments it leaves open, as in `Page`, `Page[T]` or `Page[Any]`."""
+        members = filter(_has_open_arguments, _members(self._root, opens_root_models=False))
+        return [without_type_arguments(cls) for cls in _find_records(list(members))]
+
+    def records_at(self, path: Path) -> list[type]:
+        """Returns the classes with fields that the part at this path may have."""
+        return _find_records(self._types_at(path))
+
+    @cached_property
     def has_binary_part(self) -> bool:
         """True if the annotation names `bytes` or the like, at any depth."""
         return any(each in BINARY_TYPES for each in self._all_types)
@@ -113,6 +133,27 @@ class Annotation:
         return self._parts[key][1]
 
 
+def is_record(cls: type) -> bool:
+    """Returns whether the class is a model, a Struct, a dataclass or a class of attrs."""
+    return is_model(cls) or issubclass(cls, msgspec.Struct) or is_dataclass(cls) or hasattr(cls, "__attrs_attrs__")
+
+
+def without_type_arguments(cls: type) -> type:
+    """Returns `Page` for `Page[int]`, which Pydantic creates as a subclass."""
+    return next(base for base in cls.__mro__ if "[" not in base.__name__)
+
+
+def _has_open_arguments(annotation: Any) -> bool:
+    if metadata := getattr(annotation, "__pydantic_generic_metadata__", None):
+        return bool(metadata["parameters"]) or Any in metadata["args"]
+    return bool(getattr(annotation, "__parameters__", ())) or Any in get_args(annotation)
+
+
+def _find_records(types: list[Any]) -> list[type]:
+    classes = (get_origin(each) or each for each in types)
+    return [cls for cls in classes if isinstance(cls, type) and is_record(cls)]
+
+
 def without_sentinels(annotation: Any) -> Any:
     """Removes the sentinels from a union. They stand for an argument that is left out, and so is not stored."""
     origin, arguments = get_origin(annotation), get_args(annotation)
@@ -140,21 +181,21 @@ def _identity(annotation: Any) -> Hashable:
     return (annotation,)
 
 
-def _members(annotation: Any) -> list[Any]:
+def _members(annotation: Any, *, opens_root_models: bool = True) -> list[Any]:
     """Returns the types of a union, or the one type, without aliases and wrappers."""
-    origin = get_origin(annotation)
+    origin, members = get_origin(annotation), partial(_members, opens_root_models=opens_root_models)
     if origin is UnionType:
-        return [member for argument in get_args(annotation) for member in _members(argument)]
+        return [member for argument in get_args(annotation) for member in members(argument)]
     if origin in _WRAPPERS:
-        return _members(get_args(annotation)[0])
+        return members(get_args(annotation)[0])
     if isinstance(annotation, TypeVar):
-        return _members(annotation.__bound__ or Any)
+        return members(annotation.__bound__ or MISSING)
     if hasattr(annotation, "__supertype__"):  # NewType
-        return _members(annotation.__supertype__)
+        return members(annotation.__supertype__)
     if hasattr(annotation, "__value__"):  # the statement `type`
-        return _members(_fill_variables(annotation.__value__, annotation))
-    if isinstance(annotation, type) and is_root_model(annotation):
-        return [annotation, *_members(_read_fields(annotation)["root"])]
+        return members(_fill_variables(annotation.__value__, annotation))
+    if opens_root_models and isinstance(annotation, type) and is_root_model(annotation):
+        return [annotation, *members(_read_fields(annotation)["root"])]
     return [annotation]
 
 

@@ -55,10 +55,11 @@ def create_pydantic_type(annotation: Any) -> PydanticType:
         if isinstance(part, msgspec.Meta):
             raise TypeError("Pydantic does not check `msgspec.Meta`")
         if part is Callable or part is type:
-            raise TypeError(f"{part.__name__} is not JSON")
+            raise TypeError("a function or a class is not JSON")
     try:
         # In a tuple, because the adapter of a class takes no configuration. Our encoder writes bytes as Base64.
-        adapter: Any = pydantic.TypeAdapter(GenericAlias(tuple, annotation), config={"val_json_bytes": "base64"})
+        in_tuple: Any = GenericAlias(tuple, annotation)
+        adapter: Any = pydantic.TypeAdapter(in_tuple, config={"val_json_bytes": "base64"})
         adapter.rebuild()
     except ImportError as error:
         raise TypeError(str(error)) from None

@@ -293,7 +293,7 @@ def _compute_for_payload(
     job: NewJob, declared: Mapping[str, Any], compute: Callable[[str], Any] | None, name: str
 ) -> Any:
     """Returns None for a key that is missing or invalid."""
-    value = declared[name].read(job.payload) if compute is None else compute(name)
+    value = declared[name].read(job.full_payload or job.payload) if compute is None else compute(name)
     if name == "cost":
         return value
     value = str(value) if type(value) in (int, UUID) else value

@@ -76,7 +76,7 @@ def digest_jobs(jobs: Sequence[NewJob], children: Sequence[Child]) -> list[str]:
     known = {child.digest for child in children}
     digests = []
     for job in jobs:
-        digest = digest_job(job.type, job.payload)
+        digest = digest_job(job.type, job.full_payload or job.payload)
         is_sorted = job.sorted_payload and digest not in known
         digests.append(digest_job(job.type, job.sorted_payload or b"") if is_sorted else digest)
     return digests
@@ -118,7 +118,7 @@ def name_item_fields(children: Sequence[Child]) -> list[str]:
 
 
 def _read_payload(job: NewJob) -> Any:
-    return payloads.decode_result(job.sorted_payload or job.payload)
+    return payloads.decode_result(job.sorted_payload or job.full_payload or job.payload)
 
 
 def _find_paths(value: Any, path: _Path) -> Iterator[_Path]:

@@ -200,7 +200,7 @@ Fields = dict[str, str | float | list[str] | dict[str, Any] | None]
 def test_a_task_without_the_model_gets_all_fields(annotation: Any) -> None:
     payload = [Change(), Change()]
 
-    assert echo_task(annotation).job(payload).payload == named_job("echo", payload).payload
+    assert echo_task(annotation).job(payload).payload == msgspec.json.encode([Change().model_dump()] * 2)
 
 
 def test_search_fields_and_idempotency_keys_see_the_whole_model() -> None:

@@ -176,11 +176,11 @@ def test_context_after_other_parameters_gets_a_warning_with_the_fix():
         define("from leaseforge import Context\n@task\ndef run(url: str, ctx: Context): ...").prepare()
 
 
-def test_result_with_an_unusable_annotation_must_be_plain_json():
-    run, client = define("@task\ndef run(is_plain) -> 'Nowhere': return [1] if is_plain else Event(1)"), EagerClient()
+def test_result_with_an_unusable_annotation_counts_as_one_without():
+    run, client = define("@task\ndef run(is_plain) -> 'Nowhere': return [1] if is_plain else [Event(1)]"), EagerClient()
 
     assert client.result(client.enqueue(run.job(True))) == [1]
-    with pytest.raises(TaskError, match=r"the Event in result .* cannot resolve the annotation of its result"):
+    with pytest.raises(TaskError, match=r"the Event in result\[0\] .* cannot resolve the annotation of its result"):
         client.result(client.enqueue(run.job(False)))
 
 

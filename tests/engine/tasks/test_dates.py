@@ -134,13 +134,13 @@ def test_step_result_whose_subclass_does_not_fit_its_annotation_is_refused_like_
     assert run_task(report).state == "dead"
 
 
-def test_subclass_as_an_annotation_is_refused_because_the_step_would_return_a_plain_value():
+def test_subclass_as_an_annotation_gives_the_plain_value():
     def now() -> Timestamp:
         return Timestamp(2030, 1, 1)
 
-    outcome = run_task(task(name="stamp")(lambda: Steps().run("now", now)))
+    received = run_task(task(name="stamp")(lambda: Steps().run("now", now))).result
 
-    assert "Timestamp is not supported" in outcome.error.message
+    assert (type(received), received) == (datetime, datetime(2030, 1, 1))
 
 
 class StandIn(type):

@@ -97,12 +97,12 @@ def test_alias_may_name_continue():
     assert result_of(quote.job()) == Decimal("9.99")
 
 
-def test_step_with_a_recursive_alias_is_refused_before_it_runs():
+def test_step_with_a_recursive_alias_returns_plain_json():
     def load() -> Json:
-        raise AssertionError("it must not run")
+        return {"a": [1]}
 
     @task
     def flow():
-        Steps().run("load", load)
+        return Steps().run("load", load)
 
-    assert run_task(flow.job()).reason == "bad_step"
+    assert run_task(flow.job()).result == {"a": [1]}

@@ -79,11 +79,10 @@ def test_result_without_an_annotation_has_all_fields():
     assert seen == [{"tool": "a", "limit": None}] * 2
 
 
-def test_result_that_arrives_as_its_base_class_causes_a_warning():
-    with pytest.warns(UserWarning, match="step 'make', LongAnswer arrives as Answer"):
-        outcome, _ = run_step(LongAnswer(text="yes", sources=[]), Answer)
+def test_subclass_keeps_its_class_in_every_attempt():
+    answer = LongAnswer(text="yes", sources=[])
 
-    assert outcome.state == "completed"
+    assert run_step(answer, Answer)[1] == [answer, answer]
 
 
 @pytest.mark.parametrize(
@@ -92,13 +91,17 @@ def test_result_that_arrives_as_its_base_class_causes_a_warning():
         (list[Paid | Refused], "or `msgspec.Struct` with `tag=True`"),
         (Self, "write the name of the class"),
         (BaseModel, "name the class of your model"),
+        ("Missing", "Import it"),
     ],
 )
-def test_refused_annotation_names_its_cure(annotation, cure):
-    outcome, _ = run_step(None, annotation)
+def test_unusable_annotation_counts_as_missing_and_names_its_cure(annotation, cure):
+    def function(value) -> annotation:
+        return value
 
-    assert (outcome.reason, outcome.steps) == ("bad_step", ())
-    assert cure in outcome.error.message
+    outcome = run_task(task(name="use")(lambda: len(Steps().run("make", function, [Paid(1)]))))
+
+    assert run_step(Paid(1), annotation)[1] == [Paid(1), Paid(1)]
+    assert (outcome.reason, cure in outcome.error.message) == ("bad_step", True)
 
 
 @pytest.mark.parametrize(

@@ -229,12 +229,12 @@ def now() -> datetime:
 @pytest.mark.parametrize(
     ("result", "changed"),
     [
-        (datetime.now(UTC), "datetime in result"),
-        (uuid.uuid4(), "UUID in result"),
+        ([datetime.now(UTC)], "datetime in result[0]"),
+        ({uuid.uuid4()}, "UUID in result[0]"),
         ({"prices": [Decimal("9.90")]}, "Decimal in result.prices[0]"),
-        (Order(Decimal(1)), "Order in result"),
+        ([Order(Decimal(1))], "Order in result[0]"),
         ({7: "ada"}, "int in a key of result"),
-        (Colour.RED, "Colour in result"),
+        ([Colour.RED], "Colour in result[0]"),
         ([float("nan")], "float in result[0]"),
     ],
 )

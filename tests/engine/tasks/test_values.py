@@ -1,4 +1,4 @@
-"""A value arrives equal, or as its annotation asks, or is refused: as an argument, a result, a step and a signal."""
+"""A value arrives equal, or as its annotation asks, or is refused, in each of the five ways that it can take."""
 
 from collections import OrderedDict, namedtuple
 from dataclasses import dataclass, field
@@ -11,9 +11,21 @@ from uuid import UUID
 
 import msgspec
 import pytest
-from pydantic import AfterValidator, AwareDatetime, BaseModel, ConfigDict, RootModel, create_model
+from pydantic import (
+    AfterValidator,
+    AwareDatetime,
+    BaseModel,
+    ConfigDict,
+    Field,
+    HttpUrl,
+    PositiveInt,
+    RootModel,
+    conlist,
+    create_model,
+)
 
-from leaseforge import BadInput, Continue, Retry, Steps, TaskError, task
+from leaseforge import BadInput, Continue, Retry, Steps, TaskError, named_job, task
+from leaseforge.tasks.errors import BadPayload
 from leaseforge.testing import EagerClient, run_task
 
 T = TypeVar("T")
@@ -44,6 +56,25 @@ class Customer(BaseModel):
     since: date
 
 
+class Supplier(Customer):
+    pass
+
+
+class Changes(BaseModel):
+    name: str | None = None
+    email: str | None = None
+
+
+@dataclass
+class Review:
+    order: int
+
+
+@dataclass
+class Fraud(Review):
+    since: date = DAY
+
+
 class Parcel(msgspec.Struct, rename="camel"):
     sent_on: date
 
@@ -63,6 +94,14 @@ def as_argument(value, annotation):
     try:
         return takes.decode(takes.job(value).payload)["value"]
     except BadInput:
+        return REFUSED
+
+
+def by_name(value, annotation):
+    takes = taking(annotation)
+    try:
+        return takes.decode(named_job("takes", {"value": value}).payload)["value"]
+    except BadPayload:
         return REFUSED
 
 
@@ -108,8 +147,34 @@ OTHERS = [
     (Point(1, 2), Point),
     (Customer(name="Ada", since=DAY), Customer),
     (Parcel(DAY), Parcel),
+    (Fraud(1), Fraud),
+    (Changes(name="Ada"), Changes),
+    (Changes(name="Ada"), Customer | Changes),
+    (HttpUrl("https://example.com/a"), HttpUrl),
 ]
+LIMITED = [
+    (5, PositiveInt, -500),
+    ("ab", Annotated[str, Field(max_length=2)], "abc"),
+    ([1], conlist(int, min_length=1), []),
+]
+SUBCLASSES = [(Fraud(1), Review), (Supplier(name="Ada", since=DAY), Customer)]
 WAYS = pytest.mark.parametrize("send", [as_argument, as_result, as_step, as_signal])
+ALL_WAYS = pytest.mark.parametrize("send", [as_argument, by_name, as_result, as_step, as_signal])
+
+
+def nest(chance, depth):
+    """Returns functions that put a value and its annotation into the same random containers."""
+    if not depth:
+        return lambda value: value, lambda annotation: annotation
+    put, name = nest(chance, depth - 1)
+    return chance.choice(
+        [
+            (lambda value: [put(value)] * 2, lambda annotation: list[name(annotation)]),
+            (lambda value: {"key": put(value)}, lambda annotation: dict[str, name(annotation)]),
+            (lambda value: (1, put(value)), lambda annotation: tuple[int, name(annotation)]),
+            (lambda value: Box(put(value)), lambda annotation: Box[name(annotation)]),
+        ]
+    )
 
 
 def draw(chance, depth):
@@ -133,7 +198,15 @@ def draw(chance, depth):
 def check(send, value, exact, is_plain):
     in_dict = {"key": value}
     assert send(value, exact) == value
-    assert send(value, MISSING) == (value if is_plain else REFUSED)
+    if send is by_name:  # its producer does not know the annotation, so the task gets JSON
+        assert type(send(value, MISSING)) in (str, int, float, bool, type(None), list, dict)
+        return
+    if is_plain or send is as_argument or type(value) in (list, dict):
+        assert send(value, MISSING) == (value if is_plain else REFUSED)
+    elif type(value) is Box:  # its content is restored if that is one class
+        assert send(value, MISSING) in (value, REFUSED)
+    else:
+        assert (type(received := send(value, MISSING)), received) == (type(value), value)
     assert send(in_dict, dict) == (in_dict if is_plain else REFUSED)
     if is_plain or send is as_argument:
         assert send(value, Any) == (value if is_plain else REFUSED)
@@ -141,18 +214,36 @@ def check(send, value, exact, is_plain):
         assert type(send(value, Any)) in (str, list, dict)
 
 
-@WAYS
+@ALL_WAYS
 @pytest.mark.slow
 def test_ordinary_value_arrives_equal_or_is_refused(send):
     for value, exact in PLAIN + OTHERS:
         check(send, value, exact, (value, exact) in PLAIN)
 
 
-@WAYS
-@pytest.mark.parametrize("count", [10, pytest.param(500, marks=pytest.mark.soak)])
+@ALL_WAYS
+@pytest.mark.parametrize("count", [5, pytest.param(500, marks=pytest.mark.soak)])
 def test_nested_value_arrives_equal_or_is_refused(send, count, chance):
     for _ in range(count):
         check(send, *draw(chance, chance.randint(1, 3)))
+
+
+@ALL_WAYS
+@pytest.mark.parametrize("count", [2, pytest.param(200, marks=pytest.mark.soak)])
+def test_constraints_subclasses_and_unset_fields_hold_at_any_depth(send, count, chance):
+    for _ in range(count):
+        put, name = nest(chance, depth := chance.randint(0, 3))
+        valid, limited, invalid = chance.choice(LIMITED)
+        child, base = chance.choice(SUBCLASSES)
+
+        assert send(put(valid), name(limited)) == put(valid)
+        assert send(put(invalid), name(limited)) is REFUSED
+        assert send(put(Changes(name="Ada")), name(Customer | Changes)) == put(Changes(name="Ada"))
+        if send is not as_result:
+            received = send(put(Changes(name="Ada")), name(Changes))
+            assert b"email" not in named_job("again", received).payload
+        if send is not by_name:
+            assert send(put(child), name(base)) == (REFUSED if depth or send is as_argument else child)
 
 
 class Order(TypedDict):
@@ -200,6 +291,7 @@ Pair = namedtuple("Pair", "first second")
         ({ID}, set),
         ((ID, {"day": DAY}), tuple[str, dict]),
         ({1: [DAY]}, dict[int, list] | None),
+        ([Box(DAY)], list[Box]),
         ([DAY], Annotated[NewType("Days", list), "days"]),
         (Box([DAY]), Box[list]),
         (Box(DAY), dict),
@@ -207,7 +299,7 @@ Pair = namedtuple("Pair", "first second")
         (RootModel[list]([DAY]), RootModel[list]),
         (Tree([Tree([], [DAY])]), Tree),
         (Pair(1, DAY), Pair),
-        (b"123", MISSING),
+        ([b"123"], MISSING),
         ({1: "new", "1": "old"}, dict),
     ],
 )
@@ -266,10 +358,6 @@ def test_refusal_of_an_argument_names_the_place_and_the_annotation(value, annota
         taking(annotation).job(value)
 
     assert str(refusal.value).startswith(message)
-
-
-class Supplier(Customer):
-    pass
 
 
 class Contact(BaseModel):

@@ -20,7 +20,7 @@ from leaseforge.model.errors import BadInput, FieldProblem, InvalidTransition
 from leaseforge.model.job_request import JobOrId
 from leaseforge.model.jobs import ErrorGroup, Job, JobRef, LogLine, ResultCode, Seconds
 from leaseforge.model.query import parse_query
-from leaseforge.model.steps import MAX_STEPS, Step, encode_value
+from leaseforge.model.steps import MAX_STEPS, Step, encode_signal
 from leaseforge.model.validation import encode_payload
 from leaseforge.store.call import Plan
 
@@ -174,7 +174,7 @@ class JobOperations:
 
         Raises SignalConflict if the job has another value, SignalTooLate, or TooManySignals.
         """
-        action = partial(step_actions.signal_job, name=name, value=encode_value(value))
+        action = partial(step_actions.signal_job, name=name, value=encode_signal(value))
         yield from follow_job(action, *id_and_queue(job))
 
     @operation
@@ -188,11 +188,7 @@ class JobOperations:
 
 
 def _encode_new_payload(job: JobOrId, payload: object) -> bytes:
-    body = encode_payload(payload)
-    # Redis would get the search tags from the shorter payload.
-    if body and isinstance(job, JobRef) and job.task and not job.task.search:
-        body = job.task.codec.without_unset_fields(payload, body)
-    return body
+    return encode_payload(payload, job.task.decode if isinstance(job, JobRef) and job.task else None)
 
 
 def _try_action(job: JobOrId, action: Callable[..., Plan[ResultCode]]) -> Plan[bool]:

@@ -105,7 +105,7 @@ def with_search_tags(job: NewJob, fields: FieldsByType) -> NewJob:
     """Adds the tags to a job that was created by name. A job created by its task already has them."""
     if job.search or job.task is not None or not fields.get(job.type):
         return job
-    return replace(job, search=search_tags(job.payload, fields[job.type]))
+    return replace(job, search=search_tags(job.full_payload or job.payload, fields[job.type]))
 
 
 def search_tags(payload: bytes, names: Sequence[str]) -> tuple[str, ...]:

@@ -16,9 +16,10 @@
     (next || byId("main"))?.focus({ preventScroll: !next });
   });
 
-  // On a phone the tabs of Jobs scroll sideways.
-  const tab = document.querySelector("#states [aria-current]");
-  if (tab) tab.parentElement.scrollLeft = tab.offsetLeft - (tab.parentElement.clientWidth - tab.offsetWidth) / 2;
+  // On a phone the tabs of Jobs and Admin scroll sideways.
+  for (const tab of document.querySelectorAll("#states [aria-current], .titles > h1")) {
+    tab.parentElement.scrollLeft = tab.offsetLeft - (tab.parentElement.clientWidth - tab.offsetWidth) / 2;
+  }
 
   const toast = (tone, text) => document.dispatchEvent(new CustomEvent("toast", { detail: { tone, text } }));
 

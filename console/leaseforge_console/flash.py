@@ -29,12 +29,16 @@ class Link:
 
 @dataclass(frozen=True, slots=True)
 class Flash:
-    """A message shown once, as a toast. `tone` is "good" or "bad". The console adds the link to the audit `entry`."""
+    """A message shown once, as a toast. `tone` is "good" or "bad". The console adds the link to the audit `entry`.
+
+    `job_id` is the job that an action has changed.
+    """
 
     tone: str
     text: str
     link: Link | None = None
     entry: Link | None = None
+    job_id: str = ""
 
     @property
     def links(self) -> tuple[Link, ...]:

@@ -127,6 +127,18 @@ async def test_toast_links_to_a_job_that_has_left_the_list(operator, store):
     assert f'/console/jobs/{job_id}">Open job' in (await operator.get(answer.headers["location"])).text
 
 
+async def test_a_search_keeps_the_row_of_its_last_match_after_an_action(operator, store):
+    job_id = (await store.run(enqueue_job(new_job("echo", delay_ms=60_000, tags=["urgent"])))).id
+    await operator.get("/console/jobs?q=state:scheduled+tag:urgent")
+
+    answer = await operator.act(f"/console/jobs/{job_id}/promote")
+    after, reloaded = [(await operator.get(answer.headers["location"])).text for _ in range(2)]
+
+    assert f'<tr id="job-{job_id}" data-version="ready' in after
+    assert "This job no longer matches the search." in after
+    assert job_id not in reloaded
+
+
 async def test_a_running_job_is_asked_to_stop_and_says_so(operator: Visitor, store: Store) -> None:
     claimed = await claim_job(store, "mail")
     asks = words((await operator.get(f"/console/jobs/{claimed.id}/cancel")).text)

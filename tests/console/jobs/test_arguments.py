@@ -81,6 +81,12 @@ async def test_a_search_without_a_match_offers_the_arguments(operator, store, q)
     assert not re.search("data-select-all|Export…|Save this view|hunter2", page)
 
 
+async def test_a_match_behind_the_first_argument_gets_its_own_line(operator, store):
+    await store.run(enqueue_job(new_job("notify", {"template": "welcome", "to": "ada@example.com"})))
+
+    assert 'mono">to:ada@example.com<' in (await operator.get("/console/jobs?arguments=example.com")).text
+
+
 async def test_a_search_with_matches_offers_the_arguments_too(operator, store):
     declared = replace(new_job("charge", CALL), search=("customer:7003",))
     jobs = await store.run(enqueue_jobs([declared, new_job("notify", CALL)]))
@@ -206,6 +212,7 @@ def test_rows_mask_search_fields_and_tags_too():
         ('"customer_id": 7003,', "Search in arguments"),
         ('"type": "late fee"', "Search in arguments"),
         ("type=bill", "Search for type:bill"),
+        ("type:bill Waiting", "Search for state:waiting"),
     ],
 )
 async def test_an_assignment_or_a_line_of_the_payload_leads_to_its_job(operator, store, typed, button):

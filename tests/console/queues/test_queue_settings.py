@@ -153,6 +153,15 @@ async def test_a_change_made_meanwhile_is_shown_and_not_overwritten(operator: Vi
     assert (await limits_of(store)).max_running == 2
 
 
+async def test_a_rate_may_have_its_unit(operator: Visitor, store: Store) -> None:
+    await make_queue(store)
+
+    review = await open_review(operator, "rate=2.5/s")
+    await operator.post(SETTINGS, hidden_fields(review.text, SETTINGS))
+
+    assert (await limits_of(store)).rate == 2.5
+
+
 async def test_wrong_values_come_back_as_they_were_typed(operator: Visitor, store: Store) -> None:
     await make_queue(store)
 
@@ -160,7 +169,7 @@ async def test_wrong_values_come_back_as_they_were_typed(operator: Visitor, stor
     same = await open_review(operator, "max_running=")
 
     assert wrong.status_code == 422
-    assert "Must be 1 to 1,000,000." in words(wrong.text)
+    assert "Must be a whole number from 1 to 1,000,000." in words(wrong.text)
     assert 'value="many"' in wrong.text
     assert 'value="3"' in wrong.text
     assert "The queue already has these settings." in words(same.text)

@@ -22,7 +22,7 @@ from leaseforge_auth.audit.store import read_newest_entries
 from leaseforge_console.cache import TimedCache
 from leaseforge_console.waits import routes, views
 from leaseforge_control.background import wait_counter
-from tests.console.browsing import words
+from tests.console.browsing import hidden_fields, words
 from tests.control.actions.limited import check_refusal, limit_root
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
@@ -51,6 +51,17 @@ def selection(job_ids, number=1):
 async def open_group(visitor, job_type):
     [link] = re.findall(rf'href="([^"]+;type={job_type}[^"]*)"', (await visitor.get("/console/waits")).text)
     return (await visitor.get(html.unescape(link))).text
+
+
+async def test_an_approval_is_given_from_its_row_and_the_timeline_shows_when(operator, viewer, queue):
+    [job_id] = add_waits(queue, 1, StepKind.APPROVAL)
+    [link] = re.findall(r'href="(/console/waits/confirm[^"]*)"', await open_group(operator, "ship"))
+    assert "Approve…" not in await open_group(viewer, "ship")
+
+    dialog = await operator.get(html.unescape(link))
+    await operator.post("/console/waits/decision", hidden_fields(dialog.text, "/console/waits/decision"))
+
+    assert re.search(r"Approved by \w+ Ended .*?\d\d:\d\d:\d\d", await operator.text(f"/console/jobs/{job_id}"))
 
 
 async def test_each_type_and_step_has_a_row_that_leads_to_its_jobs(viewer, queue):

@@ -1,12 +1,10 @@
 """What a queue drops while Redis is short of memory, and what it never drops."""
 
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge.celery import reports
 from leaseforge.core.queries.jobs import get_job_log
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
@@ -15,7 +13,7 @@ from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.core.transitions.steps import signal_job
 from leaseforge.core.transitions.trimming import NOTHING_DROPPED, trim_all
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.worker import Outcome, progress_call
 from leaseforge.features.journal.changes import read_changes, trim_changes
 from leaseforge.model.errors import StoreFull
 from leaseforge.model.jobs import JobState, ResultCode
@@ -455,17 +453,13 @@ def test_the_note_of_a_refused_follow_up_stays(queue):
     assert [line.partition(":")[0] for line in log_of(queue, parent.id)] == [f"follow-up {refused.id} refused"]
 
 
-def test_the_lines_that_celery_reads_are_stored_and_its_last_exception_stays(queue):
-    job, lines = start(queue), list(LINES)
-    context = SimpleNamespace(log=lines.append)
-    for number in range(100):
-        reports.report_error_arguments(context, ValueError("x" * 900, number))
-    reports.report_state(context, "PROGRESS", {"done": 3})
+def test_the_values_that_celery_reads_are_stored_and_its_exception_stays(queue):
+    job = start(queue)
     fill_to(queue, 1.01)
 
-    write_log(queue, job, *lines)
-    assert log_of(queue, job.id) == lines[len(LINES) :]
+    queue.run(progress_call(queue.name, job.id, job.token, task_state=b"1", error_args=b"2"))
+    assert queue.job(job.id).task_state == b"1"
 
     queue.settle(job, Outcome.FAIL, **ERROR, max_attempts=1)
     sweep_all(queue)
-    assert log_of(queue, job.id) == [lines[-2]]
+    assert queue.job(job.id).error_args == b"2"

@@ -58,7 +58,7 @@ async def test_outcomes_stay_whole_at_99_and_101_percent(faulty_server, processe
         def run_jobs(share):
             def have_run():
                 fill_to(queue, share)
-                is_reported = all(queue.field(jobs["celery_reports"], "logged") for jobs in ids)
+                is_reported = all(queue.field(jobs["celery_reports"], "task_state") for jobs in ids)
                 return is_reported and (queue.count("dead"), queue.count("completed")) == (3 * len(ids), 2 * len(ids))
 
             fill_to(queue, 0.5)
@@ -84,6 +84,7 @@ async def test_outcomes_stay_whole_at_99_and_101_percent(faulty_server, processe
 
     assert [{name: found[name] for name in OUTCOMES} for found in after] == [OUTCOMES] * len(ids)
     assert after[:EACH] == before
-    assert in_earlier_release == after
+    for new, old in zip(after, in_earlier_release, strict=True):  # it looks for these two in the log
+        assert old == new | {"celery_fails": ["FAILURE", ["('card', 402)"]], "celery_reports": ["PENDING", None]}
     assert "Some details were dropped" in page
     assert re.findall(r"Attempt (\d) of 4 failed", page) == ["1", "4"]

@@ -18,4 +18,4 @@ async def run_sized[**P, T](size: int, work: Callable[P, T], *args: P.args, **kw
 
 def content_size(job: Job) -> int:
     """Size of a job's payload and result in bytes."""
-    return len(job.payload or b"") + len(job.result or b"")
+    return len(job.payload or b"") + len(job.result or b"") + len(job.task_state or b"")

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.worker import Outcome, progress_call
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
@@ -152,3 +152,15 @@ def test_a_payload_too_deep_for_the_page_is_masked_in_the_file() -> None:
 
     assert b"hunter2" not in as_file(deep, "application/json", job_id="1", part="payload").content
     assert b"hunter2" not in as_file(b"[" * 40_000 + deep, "application/json", job_id="1", part="payload").content
+
+
+async def test_state_of_a_task_is_masked_and_needs_the_permission_for_payloads(admin, viewer, store) -> None:
+    job = new_job("import_rows", {}, queue="mail")
+    await store.run(enqueue_job(job))
+    state = b'{"state": "IMPORTING", "meta": {"next_token": "hunter2"}}'
+    await store.run(progress_call("mail", job.id, (await claim_next(store, "mail")).token, task_state=state))
+
+    page = await admin.text(f"/console/jobs/{job.id}")
+
+    assert ("IMPORTING" in page, "hunter2" in page) == (True, False)
+    assert "IMPORTING" not in await viewer.text(f"/console/jobs/{job.id}")

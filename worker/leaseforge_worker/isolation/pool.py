@@ -359,6 +359,8 @@ class ChildPool:
                     job.add_log_line(line)
                 if message.progress is not None:
                     job.report_progress(*message.progress)
+                for field, value in message.values.items():
+                    job.report_value(field, value)
             case MistakeFrame(mistake):
                 job.open_checks().warn(mistake)
             case StepCall(number, request):

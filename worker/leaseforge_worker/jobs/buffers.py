@@ -2,7 +2,7 @@
 
 import threading
 from collections import deque
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from leaseforge.model.errors import AttemptEnded, TooManyFollowUps
 from leaseforge.model.jobs import NewJob
@@ -16,6 +16,8 @@ class ProgressUpdate:
     first: int
     lines: tuple[str, ...]
     progress: tuple[int, str] | None
+    values: dict[str, bytes] = field(default_factory=dict)
+    """By the name of their field: see `RunState.report_value`."""
 
 
 class ProgressBuffer:
@@ -25,7 +27,7 @@ class ProgressBuffer:
     many. An update stays the same until it is confirmed, so that sending it again has no effect.
     """
 
-    __slots__ = ("_closed", "_dropped", "_lines", "_lock", "_next", "_progress", "_under_way")
+    __slots__ = ("_closed", "_dropped", "_lines", "_lock", "_next", "_progress", "_under_way", "_values")
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -33,13 +35,14 @@ class ProgressBuffer:
         self._lines: deque[str] = deque()
         self._dropped = 0
         self._progress: tuple[int, str] | None = None
+        self._values: dict[str, bytes] = {}
         self._next = 1
         self._under_way: ProgressUpdate | None = None
 
     @property
     def has_unsent(self) -> bool:
         """True if there is something Redis has not confirmed."""
-        return bool(self._under_way or self._lines or self._progress)
+        return bool(self._under_way or self._lines or self._progress or self._values)
 
     def add_log_line(self, line: str) -> None:
         """Adds a log line."""
@@ -55,6 +58,12 @@ class ProgressBuffer:
         with self._lock:
             if not self._closed:
                 self._progress = (percent, note)
+
+    def set_value(self, name: str, value: bytes) -> None:
+        """Sets a reported value. Replaces one that was not sent yet."""
+        with self._lock:
+            if not self._closed:
+                self._values[name] = value
 
     def close(self) -> None:
         """Ignores everything that is reported after this call."""
@@ -78,11 +87,11 @@ class ProgressBuffer:
                 self._drop_oldest()  # makes room for the line below
             self._lines.appendleft(f"({self._dropped:,} lines dropped here: they came too fast)")
             self._next += self._dropped  # the numbers still show the loss when Redis has trimmed that line
-        update = ProgressUpdate(self._next, tuple(self._lines), self._progress)
+        update = ProgressUpdate(self._next, tuple(self._lines), self._progress, self._values)
         self._next += len(update.lines)
         self._lines.clear()
         self._dropped = 0
-        self._progress = None
+        self._progress, self._values = None, {}
         return update
 
     def _drop_oldest(self) -> None:

@@ -21,7 +21,7 @@ log = structlog.get_logger()
 
 EVERY_S = 1.0
 _BATCH_SIZE = 20
-"""Jobs whose progress is sent in one request. Each has up to 200 lines of 1 KiB."""
+"""Jobs whose progress is sent in one request. Each has up to 200 lines of 1 KiB, and a state of 256 KiB."""
 
 
 class ProgressReporter:
@@ -143,7 +143,7 @@ def _calls(job: ClaimedJob) -> list[Call[ResultCode]]:
     calls = []
     if update.lines:
         calls.append(log_call(claim.queue, claim.id, claim.token, first=update.first, lines=update.lines))
-    if update.progress is not None:
-        percent, note = update.progress
-        calls.append(progress_call(claim.queue, claim.id, claim.token, percent=percent, note=note))
+    if update.progress is not None or update.values:
+        percent, note = update.progress or (None, "")
+        calls.append(progress_call(claim.queue, claim.id, claim.token, percent=percent, note=note, **update.values))
     return calls

@@ -39,11 +39,32 @@ def test_progress_is_kept_with_its_note(live_queue: LiveQueue) -> None:
     assert live_queue.job(job.id).progress == Progress(40, "half an hour left")
 
 
+def test_reported_values_belong_to_their_attempt(live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
+
+    def report() -> Claim:
+        job = live_queue.claim_one()
+        live_queue.run(progress_call(live_queue.name, job.id, job.token, task_state=b"1", error_args=b"2"))
+        return job
+
+    report()
+    running = live_queue.job(job_id)
+    live_queue.expire(job_id)
+    live_queue.sweep()
+    second = live_queue.claim_one()
+    recovered = live_queue.job(job_id)
+    live_queue.settle(second, Outcome.RELEASE)
+    live_queue.settle(report(), Outcome.FAIL, error_kind="Broken", error_message="no", max_attempts=1)
+
+    assert (running.task_state, running.progress, recovered.task_state) == (b"1", None, None)
+    assert (live_queue.job(job_id).error_args, live_queue.field(job_id, "task_state")) == (b"2", None)
+
+
 def test_a_stale_token_reports_no_progress_and_logs_nothing(live_queue: LiveQueue) -> None:
     job = stale(live_queue)
 
     with live_queue.unchanged(fenced=2):
-        progressed = live_queue.run(progress_call(live_queue.name, job.id, job.token, percent=40))
+        progressed = live_queue.run(progress_call(live_queue.name, job.id, job.token, percent=40, task_state=b"1"))
         answer = log(live_queue, job, 1, "from the grave")
 
     assert (progressed, answer) == (ResultCode.FENCED, ResultCode.FENCED)

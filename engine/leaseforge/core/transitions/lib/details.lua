@@ -1,23 +1,15 @@
 -- Drops the details of a job that only people read: earlier attempts, log lines and tracebacks.
 --
--- Programs read parts of the history and the log too, so those parts stay. What stays has the usual form, and every
+-- Programs read parts of the history too, so those parts stay. What stays has the usual form, and every
 -- release reads it.
 -- uses records, settings, counters, memory
 
 local TRACEBACK_NOTE = '(traceback dropped: Redis was short of memory)\n'
 -- This many of the newest dead jobs of an error group keep their traceback.
 local EXAMPLES = 10
--- celery/reports.py starts its log lines with these texts.
-local CELERY_STATE = 'state: '
-local CELERY_ERROR = 'arguments of the error: '
 
 local function starts_with(value, start)
   return type(value) == 'string' and string.sub(value, 1, #start) == start
-end
-
--- Returns whether `AsyncResult` of the Celery adapter reads this log line.
-local function is_celery_line(line)
-  return starts_with(line, CELERY_STATE) or starts_with(line, CELERY_ERROR)
 end
 
 local function has_traceback(attempt)
@@ -73,17 +65,13 @@ local function without_tracebacks(entries)
   return kept
 end
 
--- The arguments of the last Celery exception stay, and so do the notes of `refuse_follow_up`, which have the number 0.
--- Celery's states matter only while the job runs.
+-- The notes of `refuse_follow_up` stay. They have the number 0.
 local function without_task_lines(entries)
-  local kept, has_error = {}, false
-  for at = #entries, 1, -1 do
-    local line = unpack_table(entries[at]) or {}
-    local is_error = starts_with(line[4], CELERY_ERROR)
-    if line[1] == 0 or (is_error and not has_error) then
-      table.insert(kept, 1, entries[at])
+  local kept = {}
+  for _, entry in ipairs(entries) do
+    if (unpack_table(entry) or {})[1] == 0 then
+      kept[#kept + 1] = entry
     end
-    has_error = has_error or is_error
   end
   return kept
 end

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import sys
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import InterpreterPoolExecutor, ThreadPoolExecutor
 from contextvars import copy_context
 from types import FunctionType
 
@@ -14,6 +14,7 @@ import leaseforge
 from leaseforge import AsyncSteps, Client, Continue, Retry, Steps, Worker, task
 from leaseforge import Retry as TryLater
 from leaseforge.testing import EagerClient, run_task
+from tests.support import eventually, eventually_sync
 
 EXPECTED = (OSError, Retry)
 
@@ -118,6 +119,78 @@ def reports_the_class():
         return cls.__name__
 
 
+async def inspects_gathered_results():
+    results = await asyncio.gather(call_busy_api(), call_busy_api(), return_exceptions=True)
+    return [isinstance(result, Retry) for result in results]
+
+
+def inspects_a_future():
+    with ThreadPoolExecutor() as pool:
+        return isinstance(pool.submit(copy_context().run, waits_briefly).exception(), Retry)
+
+
+def ignores_a_pool_without_variables():
+    with ThreadPoolExecutor() as pool:
+        pool.submit(waits_briefly)
+
+
+def swallows_inside_a_pool():
+    with ThreadPoolExecutor() as pool:
+        pool.submit(suppresses_retry).result()
+
+
+async def log_and_raise(call):
+    try:
+        await call()
+    except Retry:
+        time.time()
+        raise
+
+
+async def gathers_a_retry_that_was_only_logged():
+    await asyncio.gather(log_and_raise(call_busy_api), return_exceptions=True)
+
+
+async def gathers_the_retry_of_a_thread():
+    await asyncio.gather(log_and_raise(lambda: asyncio.to_thread(waits_briefly)), return_exceptions=True)
+
+
+async def gathers_a_direct_call():
+    await asyncio.gather(task(call_busy_api)(), return_exceptions=True)
+
+
+async def run_group(call):
+    try:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(call())
+    except* Retry:
+        raise
+
+
+async def swallows_a_group():
+    try:
+        await run_group(call_busy_api)
+    except* Exception:
+        time.time()
+
+
+def wraps_a_retry_and_ignores_that():
+    def call():
+        try:
+            waits_briefly()
+        except Exception as error:
+            raise OSError from error
+
+    with contextlib.suppress(OSError):
+        call()
+
+
+def handles_all_but_the_first():
+    suppresses_retry()
+    for _ in range(20):
+        handles_retry()
+
+
 def forgets_raise():
     RateLimited()
 
@@ -143,6 +216,16 @@ def forgets_raise_under_except():
         (guards_only_the_first_call, "`except Retry: raise`"),
         (raises_the_class_with_a_cause, "`except Retry: raise`"),
         (reports_the_class, "`except Retry: raise`"),
+        (inspects_gathered_results, "stayed in a future"),
+        (inspects_a_future, "stayed in a future"),
+        (ignores_a_pool_without_variables, "stayed in a future"),
+        (swallows_inside_a_pool, "`except Retry: raise`"),
+        (gathers_a_retry_that_was_only_logged, "stayed in a future"),
+        (gathers_the_retry_of_a_thread, "stayed in a future"),
+        (gathers_a_direct_call, "stayed in a future"),
+        (swallows_a_group, "`except Retry: raise`"),
+        (wraps_a_retry_and_ignores_that, "`except Retry: raise`"),
+        (handles_all_but_the_first, "`except Retry: raise`"),
         (forgets_raise, "`raise Retry(...)`"),
         (forgets_raise_under_except, "`raise Retry(...)`"),
     ],
@@ -173,6 +256,22 @@ def test_only_the_step_that_swallows_a_retry_is_not_stored():
 
 def test_job_that_fails_after_it_has_caught_a_retry_is_retried():
     assert run_task(task(name="fails")(lambda: (suppresses_retry(), fail(OSError()))).job()).state == "retrying"
+
+
+async def raises_a_gathered_retry():
+    raise (await asyncio.gather(call_busy_api(), call_busy_api(), return_exceptions=True))[0]
+
+
+async def gathers_steps():
+    steps = AsyncSteps()
+    await asyncio.gather(steps.run("a", call_busy_api), steps.run("b", call_busy_api), return_exceptions=True)
+
+
+@pytest.mark.parametrize("body", [raises_a_gathered_retry, gathers_steps])
+def test_one_retry_that_ends_the_attempt_stands_for_all(body):
+    result = run_task(task(body).job())
+
+    assert (result.state, result.retry_in) == ("retrying", 5)
 
 
 def handles_retry():
@@ -247,11 +346,6 @@ def repeats_the_call_with_a_library():
     return retrying(lambda: next(calls)())
 
 
-async def inspects_gathered_results():
-    results = await asyncio.gather(call_busy_api(), call_busy_api(), return_exceptions=True)
-    return [isinstance(result, Retry) for result in results]
-
-
 async def handles_a_group():
     try:
         async with asyncio.TaskGroup() as group:
@@ -260,9 +354,32 @@ async def handles_a_group():
         pass
 
 
-def inspects_a_future():
+async def handles_the_group_of_a_thread():
+    try:
+        await run_group(lambda: asyncio.to_thread(waits_briefly))
+    except* Retry:
+        time.time()
+
+
+async def skip_if_busy():
+    with contextlib.suppress(Retry):
+        await call_busy_api()
+
+
+async def handles_each_gathered_call():
+    await asyncio.gather(*(skip_if_busy() for _ in range(20)), return_exceptions=True)
+
+
+def handles_each_future():
     with ThreadPoolExecutor() as pool:
-        return isinstance(pool.submit(copy_context().run, waits_briefly).exception(), Retry)
+        for future in [pool.submit(waits_briefly) for _ in range(20)]:
+            with contextlib.suppress(Retry):
+                future.result()
+
+
+def uses_other_interpreters():
+    with InterpreterPoolExecutor(1) as pool:
+        return pool.submit(abs, -1).result()
 
 
 def prepares_a_retry():
@@ -288,9 +405,11 @@ def tolerates_a_failed_step():
         handles_a_local_import,
         gives_up_only_at_the_end,
         repeats_the_call_with_a_library,
-        inspects_gathered_results,
         handles_a_group,
-        inspects_a_future,
+        handles_the_group_of_a_thread,
+        handles_each_gathered_call,
+        handles_each_future,
+        pytest.param(uses_other_interpreters, marks=pytest.mark.slow),
         prepares_a_retry,
         tolerates_a_failed_step,
     ],
@@ -328,3 +447,29 @@ def test_each_kind_of_task_is_dead_on_a_worker_with_the_traceback_of_its_retry(r
     assert [(job.reason, "raise Retry(after=5)" in job.history[0].traceback) for job in jobs] == [
         ("bad_retry", True)
     ] * 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("errors", "state"), [((), "retrying"), ((Retry,), "completed"), ((Exception,), "dead")], ids=str
+)
+def test_each_job_that_shares_a_call_answers_for_its_retry(redis_url, errors, state):
+    calls, joined = [], []
+
+    async def send():
+        await eventually(lambda: len(joined) == 3)
+        raise Retry(after=3600)
+
+    @task
+    async def embed():
+        if not calls:
+            calls.append(asyncio.create_task(send()))
+        joined.append(True)
+        with contextlib.suppress(*errors):
+            await asyncio.shield(calls[0])
+
+    with Client(redis_url) as client, Worker([embed], redis_url=redis_url):
+        refs = client.enqueue_many(embed.job() for _ in range(3))
+        eventually_sync(lambda: not any(client.job(ref).state in ("ready", "running") for ref in refs))
+
+        assert [client.job(ref).state for ref in refs] == [state] * 3

@@ -5,7 +5,6 @@ from typing import Any
 from litestar import Request
 
 from leaseforge.store.async_store import Store
-from leaseforge_api.dependencies import StoreDep
 from leaseforge_auth.access.route_access import (
     AUDIT,
     CHECKS_QUEUES,
@@ -17,6 +16,7 @@ from leaseforge_auth.access.route_access import (
 from leaseforge_auth.audit.action import SCOPE_KEY
 from leaseforge_control.actions.catalog import ActionRule, Scope
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.reads.limited_store import limit_store
 from leaseforge_control.reads.reader import Reader
 
 RULE = "rule"
@@ -40,14 +40,20 @@ def confirms(rule: ActionRule, /, **opt: Any) -> Declaration:
     return permission(*rule.permissions, **opt) if rule.permissions else any_identity(**opt)
 
 
-def action_context(request: Request[Any, Any, Any], store: StoreDep) -> ActionContext:
+def action_context(request: Request[Any, Any, Any]) -> ActionContext:
     """Builds the first argument of an action, for a route declared with `performs`."""
-    return context_of(request.scope, store)
+    return context_of(request.scope, request.app.state.store)
 
 
 def context_of(scope: Any, store: Store) -> ActionContext:
     """Does the same for routes that save the time of a dependency."""
     return ActionContext(scope["route_handler"].opt[RULE], scope["user"], scope.get(SCOPE_KEY), store)
+
+
+def store_of(request: Request[Any, Any, Any]) -> Store:
+    """Returns the store for the reads of a request. For a limited caller it has only the caller's queues."""
+    identity = request.scope.get("user")
+    return limit_store(request.app.state.store, identity.queues if identity else None)
 
 
 def reader_of(request: Request[Any, Any, Any]) -> Reader:

@@ -1,10 +1,12 @@
 """The state that all requests share: settings, templates, static files and caches."""
 
+from functools import lru_cache
 from typing import Any
 
 from litestar import Request, Response
 from litestar.datastructures import Cookie
 
+from leaseforge_auth.access.queues import Queues
 from leaseforge_console import flash, htmx
 from leaseforge_console.assets import StaticFiles, asset_dir
 from leaseforge_console.cache import TimedCache
@@ -16,6 +18,7 @@ from leaseforge_console.settings import ConsoleSettings
 from leaseforge_console.templating import environment
 
 ConsoleRequest = Request[Any, Any, Any]
+MAX_LIMITED_CACHES = 64
 
 
 class Console:
@@ -23,12 +26,17 @@ class Console:
 
     def __init__(self, settings: ConsoleSettings) -> None:
         self.settings = settings
-        self.cache = TimedCache()
+        self._cache = TimedCache()
+        self._limited_cache = lru_cache(MAX_LIMITED_CACHES)(lambda _queues: TimedCache())
         self.exports = ExportLimiter()
         self.static = StaticFiles(asset_dir("static"), root_path=settings.root_path)
         self.cookie_path = f"{settings.root_path}{HOME}"
         self._templates = environment(settings, self.static)
         self._templates.globals.update(settings=settings, environment_class=environment_class(settings.environment))
+
+    def cache_for(self, queues: Queues) -> TimedCache:
+        """Returns the cache for data that was read within these queues."""
+        return self._cache if queues is None else self._limited_cache(queues)
 
     def render_text(self, template: str, **variables: object) -> str:
         """Renders a template to a string."""

@@ -21,6 +21,7 @@ from leaseforge_auth.access.route_access import any_identity, is_event_stream
 from leaseforge_auth.audit.action import action_of, written_action
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console import flash, htmx
+from leaseforge_console.cache import TimedCache
 from leaseforge_console.console import Console, ConsoleRequest, html_response
 from leaseforge_console.flash import Flash, Link
 from leaseforge_console.forms import FormData, read_form
@@ -35,10 +36,10 @@ from leaseforge_console.layout import (
 )
 from leaseforge_console.live import SNAPSHOT_ONLY, LivePage, stream_updates
 from leaseforge_console.paths import HOME
-from leaseforge_console.queue_access import check_dialog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.live.poller import Live
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.live.snapshot_cache import limit_snapshot
 from leaseforge_control.reads.reader import Reader
 from leaseforge_control.reads.visibility import limit
 
@@ -74,18 +75,31 @@ class RequestContext:
         return reader_of(self.request)
 
     @property
+    def cache(self) -> TimedCache:
+        """The cache that all users with the same queues share."""
+        return self.console.cache_for(self.identity.queues)
+
+    @property
     def action(self) -> ActionContext:
         """The first argument of the functions in `leaseforge_control.actions`."""
         refresh_pages = partial(self.live.refresh, self.request.auth)
-        return replace(action_context(self.request, self.store), refresh_pages=refresh_pages)
+        return replace(action_context(self.request), refresh_pages=refresh_pages)
 
     async def snapshot(self, queue: str | None = None) -> Snapshot:
-        """Returns all queues, workers and open incidents. A GET request uses the cache, unless that lacks `queue`."""
+        """Returns the user's queues with workers and open incidents. Raises QueueNotPermitted for another `queue`.
+
+        A GET request uses the cache, unless that lacks `queue`.
+        """
+        self.identity.require_queues(*filter(None, [queue]))
         if self.request.method == "GET":
             cached = await self.live.cached_snapshot()
             if not queue or any(info.name == queue for info in cached.queues):
-                return cached
-        return await self.live.snapshot()
+                return await limit_snapshot(self.store, cached)
+        return await self.fresh_snapshot()
+
+    async def fresh_snapshot(self) -> Snapshot:
+        """Does the same without the cache."""
+        return await limit_snapshot(self.store, await self.live.snapshot())
 
     async def layout_snapshot(self) -> Snapshot | None:
         """Reads the snapshot for sidebar and bell, if the user may see it."""
@@ -137,7 +151,7 @@ class RequestContext:
         message: Flash | None = None,
     ) -> Response[Any]:
         """Renders a page, or streams its live regions if the request asks for events. Raises TooManyStreams."""
-        topic = live_page.topic
+        topic = replace(live_page.topic, queues=self.identity.queues)
 
         def build(current: Snapshot, shared: object) -> object:
             return live_page.build(current, limit(self.identity, shared))
@@ -243,9 +257,8 @@ async def provide_context(
     async def refresh() -> None:
         live.refresh(request.auth)
 
-    await check_dialog(request, store)
     if action_id := request.cookies.get(ACTION_COOKIE):
-        await console.cache.get((ACTION_COOKIE, action_id), refresh, ttl_s=ACTION_COOKIE_S)
+        await console.cache_for(None).get((ACTION_COOKIE, action_id), refresh, ttl_s=ACTION_COOKIE_S)
     return RequestContext(request, console, store, live)
 
 

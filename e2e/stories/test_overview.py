@@ -93,7 +93,7 @@ def test_expired_jobs_open_an_incident_that_leads_to_them_and_can_be_marked_as_k
 
 
 @pytest.mark.slow
-def test_account_for_one_queue_sees_its_problem_above_those_of_other_teams(visit, site):
+def test_account_for_one_queue_sees_only_its_own_problems(visit, site):
     with raw_client(site.redis_url) as raw:
         for queue in (f"billing-{number}" for number in range(9)):
             [job_id] = enqueue(site, queue)
@@ -109,10 +109,9 @@ def test_account_for_one_queue_sees_its_problem_above_those_of_other_teams(visit
     mila = visit("/", login=("mila", admin.page.locator("#secret").inner_text()), at=site)
     mila.choose_password()
 
-    own, others = mila.page.locator(".incident:has(~ .others)"), mila.page.locator(".others ~ .incident")
+    own = mila.page.locator(".incident")
     expect(own.filter(has_text="mail is paused")).to_contain_text("Provider is down")
     expect(own.filter(has_text="billing")).to_have_count(0)
-    expect(others.first).to_contain_text("No worker runs billing-0")
     mila.watch.check_widths()
     own.get_by_role("link", name="Resume…").click()
     mila.dialog.get_by_role("button", name="Resume").click()

@@ -12,7 +12,7 @@ from e2e.product import Product
 pytestmark = pytest.mark.slow
 
 
-def test_an_operator_of_one_queue_only_reads_the_others(
+def test_an_operator_of_one_queue_does_not_see_the_others(
     visit: Callable[..., Console], product: Product, queue: str
 ) -> None:
     other = f"{queue}-billing"
@@ -27,7 +27,7 @@ def test_an_operator_of_one_queue_only_reads_the_others(
     mila = visit("/account", login=("mila", admin.page.locator("#secret").inner_text()))
     mila.choose_password()
     page, main = mila.page, mila.page.locator("main")
-    expect(main).to_contain_text(f"Outside {queue} this account changes nothing")
+    expect(main).to_contain_text(f"Outside {queue} this account sees no jobs")
 
     mila.open(f"/jobs/{own_job}")
     expect(page.locator("#payload")).to_contain_text("ada")
@@ -36,12 +36,14 @@ def test_an_operator_of_one_queue_only_reads_the_others(
     page.get_by_role("button", name="Pause", exact=True).click()
     mila.expect_message(f"Paused {queue}.")
 
-    mila.open(f"/queues/{other}")
-    expect(main).to_contain_text(f"Actions here need access to {other}")
-    expect(page.get_by_role("link", name="Pause…")).to_have_count(0)
-    mila.open(f"/jobs/{other_job}")
-    expect(page.locator("#payload")).to_contain_text(f"You have no access to payloads in {other}.")
-    expect(page.get_by_role("link", name="Cancel…")).to_have_count(0)
+    mila.open("/jobs")
+    expect(main.locator("tbody tr")).to_have_count(1)
+    with mila.watch.expecting(403):
+        mila.open(f"/queues/{other}")
+        expect(main).to_contain_text(f"access to the queue {other}")
+    with mila.watch.expecting(404):
+        mila.open(f"/jobs/{other_job}")
+        expect(main).to_contain_text("Status 404")
 
     mila.open(f"/jobs/new?queue={other}&type=echo")
     with mila.watch.expecting(403):
@@ -56,4 +58,4 @@ def test_an_operator_of_one_queue_only_reads_the_others(
     expect(page.get_by_role("row", name="mailer")).to_contain_text(f"Queues: {queue}")
 
     admin.open("/audit?user=mila&result=refused")
-    expect(admin.page.locator(".audit li")).to_contain_text([other, "temporary password"])
+    expect(admin.page.locator(".audit li")).to_contain_text([other, other, "temporary password"])

@@ -2,7 +2,7 @@ import asyncio
 import json
 import re
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, cast
 
 import pytest
@@ -26,7 +26,10 @@ from tests.support.waiting import PATIENCE_S
 class Stream:
     """A stream of updates, read straight from the application while it stays open."""
 
-    def __init__(self, app: Litestar, path: str, cookie: str, *, is_gone: bool = False) -> None:
+    def __init__(
+        self, app: Litestar, path: str, cookie: str, *, is_gone: bool = False, headers: Mapping[str, str] | None = None
+    ) -> None:
+        self._headers = [(name.lower().encode(), value.encode()) for name, value in (headers or {}).items()]
         self.status = 0
         self.content_type = ""
         self.text = ""
@@ -54,6 +57,7 @@ class Stream:
                 (b"host", b"127.0.0.1"),
                 (b"cookie", f"leaseforge={cookie}".encode()),
                 (b"accept", b"text/event-stream"),
+                *self._headers,
             ],
             "asgi": {"version": "3.0"},
             "state": {},

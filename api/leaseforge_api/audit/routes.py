@@ -36,7 +36,7 @@ async def audit_filter(
     return Filter(user, action, target, result, unix_ms(since), unix_ms(until))
 
 
-@get("/", summary="List audited actions", **permission(Permission.AUDIT_READ))
+@get("/", summary="List audited actions", **permission(Permission.AUDIT_READ, checks_queues=False))
 async def index(store: StoreDep, actions: NamedDependency[Filter], page: PageDep) -> AuditPage:
     """Actions, newest first. If a page has few results, `next` continues the search."""
     found = await search(store, actions, before=page.offset or None, limit=page.limit)
@@ -44,7 +44,9 @@ async def index(store: StoreDep, actions: NamedDependency[Filter], page: PageDep
     return AuditPage([audited(row) for row in found.rows], found.searched, found.total, following)
 
 
-@get("/export", summary="Export the audit trail as JSON lines", **permission(Permission.AUDIT_READ))
+@get(
+    "/export", summary="Export the audit trail as JSON lines", **permission(Permission.AUDIT_READ, checks_queues=False)
+)
 async def as_lines(store: StoreDep, actions: NamedDependency[Filter]) -> Stream:
     """All matching actions, oldest first, with one JSON object per line."""
     headers = {"Content-Disposition": f'attachment; filename="{FILE_NAME}"'}

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -30,8 +30,10 @@ from leaseforge_api.events.schemas import (
 )
 from leaseforge_api.field_types import instant
 from leaseforge_api.incidents.schemas import incident_response
+from leaseforge_auth.access.queues import Queues, covers
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.reads.limited_store import touched_queues
 
 MAX_KEPT = 1_000
 """Events that happen once (`job`, `gone`) and are kept for streams that reconnect."""
@@ -51,11 +53,19 @@ _NAMES = {
 
 @dataclass(frozen=True, slots=True)
 class _Event:
-    """One event, and the number of the read that found it."""
+    """One event, the number of the read that found it, and the queues that a stream needs to get it."""
 
     number: int
     topic: EventTopic
     text: bytes
+    queues: tuple[str, ...]
+
+
+class _Item(NamedTuple):
+    """The data of an event, with the queues that it is about."""
+
+    data: Any
+    queues: tuple[str, ...] = ()
 
 
 class EventFeed:
@@ -82,14 +92,14 @@ class EventFeed:
         known = int(number) if run == self._run and number.isascii() and number.isdigit() and len(number) < 16 else 0
         return known if self._forgotten <= known <= self._number else 0
 
-    def events_since(self, number: int, topics: Sequence[EventTopic]) -> Iterator[bytes]:
-        """The events of these topics found after read `number`, then a `synced` event.
+    def events_since(self, number: int, topics: Sequence[EventTopic], queues: Queues) -> Iterator[bytes]:
+        """The events of these topics and queues found after read `number`, then a `synced` event.
 
         With `number` 0, all current states.
         """
-        if number:
-            yield from (event.text for event in self._once if event.number > number and event.topic in topics)
-        yield from (event.text for event in self._latest.values() if event.number > number and event.topic in topics)
+        for event in (*(self._once if number else ()), *self._latest.values()):
+            if event.number > number and event.topic in topics and all(covers(queues, name) for name in event.queues):
+                yield event.text
         mark = f"id: {self._run}-{self._number}\n".encode()
         yield mark + event_text("synced", SyncedEvent(instant(self._at)))
 
@@ -100,11 +110,13 @@ class EventFeed:
     async def _read(self, store: Store, snapshot: Snapshot, /, *_: Any) -> int:
         operations = await store.run(list_operations(limit=MAX_PAGE))
         died = await self._died(store, snapshot.queues)
-        found: dict[tuple[EventTopic, str], Any] = {}
-        found |= {(EventTopic.QUEUES, info.name): queue_event(info) for info in snapshot.queues}
-        found |= {(EventTopic.WORKERS, info.id): worker_event(info) for info in snapshot.workers}
-        found |= {(EventTopic.OPERATIONS, one.id): operation_event(one) for one in operations.items}
-        found |= {(EventTopic.INCIDENTS, key): incident_response(one) for key, one in snapshot.incident_records.items()}
+        found = {(EventTopic.QUEUES, info.name): _Item(queue_event(info), (info.name,)) for info in snapshot.queues}
+        found |= {(EventTopic.WORKERS, info.id): _Item(worker_event(info)) for info in snapshot.workers}
+        for one in operations.items:
+            found[EventTopic.OPERATIONS, one.id] = _Item(operation_event(one), touched_queues(one.order))
+        for key, record in snapshot.incident_records.items():
+            queue = record.incident.queue
+            found[EventTopic.INCIDENTS, key] = _Item(incident_response(record), (queue,) if queue else ())
         self._note(found, died, snapshot.now)
         return self._number
 
@@ -123,18 +135,18 @@ class EventFeed:
             events += [job_event(job) for job in reversed(page.items) if job.finished_at and job.finished_at >= since]
         return events
 
-    def _note(self, found: dict[tuple[EventTopic, str], Any], died: Sequence[Any], at: datetime) -> None:
+    def _note(self, found: dict[tuple[EventTopic, str], _Item], died: Sequence[Any], at: datetime) -> None:
         number = self._number + 1
-        once = [_Event(number, EventTopic.JOBS, event_text("job", one)) for one in died]
+        once = [_Event(number, EventTopic.JOBS, event_text("job", one), (one.queue,)) for one in died]
         for topic, key in [place for place in self._latest if place not in found]:
-            del self._latest[topic, key]
-            once.append(_Event(number, topic, event_text("gone", GoneEvent(_NAMES[topic], key))))
+            queues = self._latest.pop((topic, key)).queues
+            once.append(_Event(number, topic, event_text("gone", GoneEvent(_NAMES[topic], key)), queues))
         changed = False
         for place, one in found.items():
-            text = event_text(_NAMES[place[0]], one)
+            text = event_text(_NAMES[place[0]], one.data)
             known = self._latest.get(place)
             if known is None or known.text != text:
-                self._latest[place] = _Event(number, place[0], text)
+                self._latest[place] = _Event(number, place[0], text, one.queues)
                 changed = True
         if not (changed or once) and self._number:
             return

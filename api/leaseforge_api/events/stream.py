@@ -13,6 +13,7 @@ from leaseforge.model.errors import LeaseforgeError
 from leaseforge_api.events.feed import EventFeed, event_text
 from leaseforge_api.events.schemas import EndEvent, EventTopic, StartEvent, TroubleEvent
 from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.queues import Queues
 from leaseforge_auth.errors import AuthError
 from leaseforge_auth.tokens.access_tokens import AccessTokens
 from leaseforge_auth.tokens.api_tokens import ApiTokens, VerifiedToken, identify_bearer
@@ -34,6 +35,7 @@ class Bearer:
     token: str
     username: str
     expires_at_s: float | None
+    queues: Queues
 
     @property
     def has_expired(self) -> bool:
@@ -46,7 +48,8 @@ def bearer_of(request: Request[Identity, Any, Any]) -> Bearer:
     shown: Claims | VerifiedToken = request.auth
     expires_at_ms = shown.expires_at_ms
     token = request.headers["authorization"].partition(" ")[2].strip()
-    return Bearer(token, request.user.username, None if expires_at_ms is None else expires_at_ms / 1000)
+    expires_at_s = None if expires_at_ms is None else expires_at_ms / 1000
+    return Bearer(token, request.user.username, expires_at_s, request.user.queues)
 
 
 class TokenValidity:
@@ -58,14 +61,14 @@ class TokenValidity:
         self._checks: dict[bytes, tuple[float, asyncio.Task[Identity]]] = {}
 
     async def is_valid(self, bearer: Bearer, topics: Sequence[EventTopic]) -> bool:
-        """True if the token is valid and allows these topics, and also while Redis is not available."""
+        """True if the token is valid with the same queues and allows these topics, or Redis is not available."""
         if bearer.has_expired:
             return False
         try:
             identity = await self.identify(bearer)
         except LeaseforgeError as error:
             return not isinstance(error, AuthError)
-        return all(identity.can(topic.permission) for topic in topics)
+        return identity.queues == bearer.queues and all(identity.can(topic.permission) for topic in topics)
 
     async def identify(self, bearer: Bearer) -> Identity:
         """Returns the caller as of the latest check. Raises NotAuthenticated or an error of Redis."""
@@ -120,7 +123,7 @@ async def stream_events(
                 events = [_start(topics, sent)]
             if feed.number > sent or has_error:
                 number = feed.number
-                events += feed.events_since(sent, topics)
+                events += feed.events_since(sent, topics, bearer.queues)
                 sent, has_error = number, False
         if not events and time.monotonic() - last_sent_at >= HEARTBEAT_S:
             events = [b": still here\n\n"]

@@ -35,7 +35,7 @@ class JobAction:
         """
         creator = self.context.identity.creator
         key = f"{name}\0{creator}\0{self.id}\0{self.key}" if self.key else uuid.uuid4().hex
-        before = await self.context.store.run(get_job(self.id, with_deleted=True))
+        before = await self.context.limited_store.run(get_job(self.id, with_deleted=True))
         await action(self.context, self.id, queue=before.queue, action_id=uuid.uuid5(uuid.NAMESPACE_OID, key).hex)
         return before
 

@@ -41,15 +41,17 @@ from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.queues import configure_queue, forgive_debt, pause_queue, purge_queue, resume_queue
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.live.snapshot_cache import read_snapshot
 from leaseforge_control.masking import has_secret
+from leaseforge_control.reads.limited_store import whole_store
 
 State = Annotated[StateName, QueryParameter(name="state", description="Jobs in this state.")]
 
 
 @get("/", summary="List queues", **permission(Permission.QUEUES_READ))
 async def index(store: StoreDep, page: PageDep) -> PageResponse[Queue]:
-    """All queues by name."""
-    snapshot = Snapshot.of(await store.run(list_queues()), await store.run(list_all_workers()))
+    """The caller's queues by name."""
+    snapshot = await read_snapshot(store)
     infos = snapshot.queues
     shown = page.slice(infos)
     rates = await store.run(get_rates([info.name for info in shown]))
@@ -156,8 +158,9 @@ async def _changed(context: ActionContext, name: str, *, limits: Iterable[str] =
 async def _shown(store: Store, name: str) -> Queue:
     info = await store.run(get_queue(name))
     # Only all queues together tell which claimed jobs have a slot.
-    infos = await store.run(list_queues()) if info.counts[JobState.RUNNING] else [info]
-    snapshot = Snapshot.of(infos, await store.run(list_all_workers()))
+    whole = whole_store(store)
+    infos = await whole.run(list_queues()) if info.counts[JobState.RUNNING] else [info]
+    snapshot = Snapshot.of(infos, await whole.run(list_all_workers()))
     [rate] = await store.run(get_rates([name]))
     return queue(next((each for each in snapshot.queues if each.name == name), info), rate, snapshot)
 

@@ -8,10 +8,9 @@ from litestar import Request, Router, get
 from litestar.di import NamedDependency
 from litestar.params import SkipValidation
 
-from leaseforge.core.queries.queues import list_queues, sum_totals
+from leaseforge.core.queries.queues import sum_totals
 from leaseforge.features.journal.lag import read_journal_lag
-from leaseforge.features.workers.model import WorkerState, separate_claimed_ahead
-from leaseforge.features.workers.queries import list_all_workers
+from leaseforge.features.workers.model import WorkerState
 from leaseforge.model.jobs import JobState
 from leaseforge_api.dependencies import StoreDep
 from leaseforge_api.settings import ServerSettings
@@ -20,6 +19,7 @@ from leaseforge_api.version import VERSION
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.live.poller import Live
+from leaseforge_control.live.snapshot_cache import limit_snapshot, read_snapshot
 
 _MAX_FINDINGS = 100
 
@@ -32,9 +32,9 @@ def version(server_settings: NamedDependency[SkipValidation[ServerSettings]]) ->
 
 @get("/stats", summary="Show statistics", **permission(Permission.SYSTEM_READ))
 async def stats(store: StoreDep) -> Stats:
-    """Totals over all queues and workers."""
-    workers = await store.run(list_all_workers())
-    infos = separate_claimed_ahead(await store.run(list_queues()), workers)
+    """Totals over the caller's queues and all workers."""
+    snapshot = await read_snapshot(store)
+    infos, workers = snapshot.queues, snapshot.workers
     counts: dict[str, int] = {}
     for info in infos:
         for state, count in info.counts.items():
@@ -69,7 +69,7 @@ async def health(request: Request[Any, Any, Any], store: StoreDep, live: NamedDe
     progress = request.app.state.journal
     error = progress.error if progress is not None else ""
     journal = journal_health(await store.run(read_journal_lag()), error=error)
-    snapshot = await live.snapshot()
+    snapshot = await limit_snapshot(store, await live.snapshot())
     known = {key for key, record in snapshot.incident_records.items() if record.is_known}
     found = [finding(each) for each in snapshot.incidents if each.key not in known]
     return SystemHealth("degraded" if found else "ok", redis, journal, found[:_MAX_FINDINGS], len(found))

@@ -16,7 +16,7 @@ class Identity:
     "anonymous" for clients of a gRPC gateway that requires no token, and "cli" for commands that use Redis directly.
     For a service token, `username` is `service:` followed by the token's name. `csrf_token` is required in the forms
     of a session and empty for tokens. `token_id` and `token_name` are set for API tokens only, `time_zone` for sessions
-    of users who chose one. `queues` limits changes, payloads and results. `lost_permissions` are those that a
+    of users who chose one. `queues` limits all reads and changes. `lost_permissions` are those that a
     service token has lost with its creator. `generation` counts the accounts that have had this name.
     """
 

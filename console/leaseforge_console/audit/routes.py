@@ -21,7 +21,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.list_parameters import refuse_unknown
 
 
-@get("/audit", before_request=refuse_unknown(*PARAMETERS), **permission(Permission.AUDIT_READ))
+@get("/audit", before_request=refuse_unknown(*PARAMETERS), **permission(Permission.AUDIT_READ, checks_queues=False))
 async def show_audit(ctx: Ctx, before: Annotated[int | None, QueryParameter(ge=1, le=2**53)] = None) -> Response[str]:
     """Lists matching actions, newest first."""
     query = AuditQuery(ctx.request.query_params)
@@ -37,7 +37,11 @@ async def show_audit(ctx: Ctx, before: Annotated[int | None, QueryParameter(ge=1
     return await ctx.render("audit/index.html", page, PageInfo("Audit log", "audit"), status=400 if errors else 200)
 
 
-@get("/audit/export", before_request=refuse_unknown(*PARAMETERS), **permission(Permission.AUDIT_READ))
+@get(
+    "/audit/export",
+    before_request=refuse_unknown(*PARAMETERS),
+    **permission(Permission.AUDIT_READ, checks_queues=False),
+)
 async def export_audit(ctx: Ctx) -> Stream:
     """Downloads all matching actions as JSON lines, oldest first."""
     rows = export(ctx.store, AuditQuery(ctx.request.query_params).export_filter())

@@ -138,7 +138,7 @@ async def show_operation(ctx: Ctx, operation_id: FromPath[str]) -> Response[Any]
     def build(_snapshot: Snapshot, view: OperationView) -> OperationView:
         return view if view.operation.run else replace(view, choices=choices)
 
-    topic = Topic(_load_operation, (operation_id, ctx.console.cache))
+    topic = Topic(_load_operation, (operation_id, ctx.cache))
     return await ctx.render_live("bulk/show.html", LivePage(topic, PageInfo("Operation", "operations"), build))
 
 
@@ -163,7 +163,7 @@ async def _render_new(
     check_bulk_permission(ctx.identity, request)
     snapshot = await ctx.snapshot()
     title = f"{views.WORDING[request.action][0]} {views.job_noun(request)}s"
-    queues = [queue.name for queue in snapshot.queues if ctx.identity.has_queue(queue.name)]
+    queues = [queue.name for queue in snapshot.queues]
     field = forms.CHANGE_FIELDS.get(request.action, "")
     page = views.NewDialog(title, request, views.describe_scope(request), queues, field, value, error)
     return await ctx.render_dialog(

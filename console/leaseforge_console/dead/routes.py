@@ -56,6 +56,8 @@ async def list_errors(ctx: Ctx, q: FromQuery[str] = "", offset: FromQuery[int] =
         page = replace(views.build(Page((), 0, 0, 0), [], ErrorSearch(text), 0), error=describe_search_error(error)[1])
         return await ctx.render("dead/index.html", page, _INFO, status=400)
 
+    ctx.identity.require_queues(*search.filter_query.values("queue"))
+
     def build(snapshot: Snapshot, data: _Data) -> views.FailedPage:
         return replace(views.build(*data, search, offset), has_dead_jobs=snapshot.total(JobState.DEAD) > 0)
 

@@ -118,14 +118,14 @@ async def list_delayed(
         query = await ctx.store.run(resolve_query(parse_query(search)))
         if is_search(query):
             snapshot = await ctx.snapshot()
-            jobs, due = await _load(ctx.reader, snapshot, ctx.console.cache, query, tab, cursor, seconds)
+            jobs, due = await _load(ctx.reader, snapshot, ctx.cache, query, tab, cursor, seconds)
             if not jobs.found.items and (by_id := await expand_short_id(ctx.reader, jobs.query)):
                 jobs = await load_jobs(ctx.reader, snapshot, by_id, "")
             page = replace(build(snapshot, (jobs, due)), argument_path=offer_search(ctx.identity, jobs.query))
             if not (jobs.found.items or jobs.total or cursor):
                 page = replace(page, offers=await offer_names(ctx, query))
             return await ctx.render("delayed/index.html", page, INFO, snapshot)
-        topic = Topic(_load_shared, (ctx.console.cache, query, tab, cursor, seconds))
+        topic = Topic(_load_shared, (ctx.cache, query, tab, cursor, seconds))
         return await ctx.render_live("delayed/index.html", LivePage(topic, INFO, build))
     except (BadInput, QueueNotFound) as error:
         status, text = describe_search_error(error)

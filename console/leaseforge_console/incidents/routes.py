@@ -11,7 +11,6 @@ from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_api.dependencies import UsersDep
-from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.access.route_access import permission
@@ -19,7 +18,7 @@ from leaseforge_console import edits
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import mute_id
 from leaseforge_console.flash import Link
-from leaseforge_console.layout import PageInfo, is_own
+from leaseforge_console.layout import PageInfo
 from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
@@ -63,11 +62,11 @@ async def load_open(store: Store, _snapshot: Snapshot) -> list[IncidentRecord]:
     return await store.run(list_open())
 
 
-def open_page(snapshot: Snapshot, records: list[IncidentRecord], *, identity: Identity, offset: int) -> IncidentsPage:
+def open_page(snapshot: Snapshot, records: list[IncidentRecord], *, offset: int) -> IncidentsPage:
     """Sorts like the overview. Known incidents and those whose cause is gone come last."""
 
-    def order(record: IncidentRecord) -> tuple[bool, bool, int]:
-        return bool(record.cleared_at or record.is_known), not is_own(record.incident, identity), rank(record.incident)
+    def order(record: IncidentRecord) -> tuple[bool, int]:
+        return bool(record.cleared_at or record.is_known), rank(record.incident)
 
     unstored = [
         incident
@@ -93,7 +92,7 @@ async def show_incidents(
     if tab == "closed":
         closed = LivePage(Topic(load_closed, (offset,)), _PAGE, lambda _snapshot, page: page)
         return await ctx.render_live("incidents/index.html", closed)
-    build = partial(open_page, identity=ctx.identity, offset=offset)
+    build = partial(open_page, offset=offset)
     return await ctx.render_live("incidents/index.html", LivePage(Topic(load_open, ()), _PAGE, build))
 
 

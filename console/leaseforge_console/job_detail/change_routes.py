@@ -88,7 +88,7 @@ async def _render(
     if job.state not in catalog.WAITING and not (action is BulkAction.MOVE and _is_shown_as_dead(ctx, job)):
         return await render_unavailable(ctx, job.id, describe_state(job.state), status=status)
     snapshot = await ctx.snapshot()
-    queues = [each.name for each in snapshot.queues if each.name != job.queue and ctx.identity.has_queue(each.name)]
+    queues = [each.name for each in snapshot.queues if each.name != job.queue]
     page = {
         "job": job,
         "verb": action,

@@ -56,10 +56,11 @@ def _describe_line(job: Job, verb: str, place: LinePlace) -> Iterator[Effect]:
 
 def _describe_family(job: Job, verb: str) -> Iterator[Effect]:
     open_members = job.members.open if job.members else 0
+    parent = (job.parent and job.parent.type) or "its parent"  # the type of a parent in another queue may be hidden
     if verb in ("cancel", "delete"):
         way_back = "Undo" if verb == "delete" else "A retry"
         if job.is_child and job.parent:
-            text = f"If {job.parent.type} still waits for it, that step fails."
+            text = f"If {parent} still waits for it, that step fails."
             yield "It is a child job.", f"{text} {way_back} does not reverse that."
         if job.batch:
             yield "Its batch can end without it.", f"{way_back} does not restart a batch that has ended."
@@ -69,7 +70,10 @@ def _describe_family(job: Job, verb: str) -> Iterator[Effect]:
             yield "Its child jobs go on.", "To stop them too, cancel this job instead."
     elif verb in ("retry", "requeue", "move") and job.state in ENDED:
         if job.is_child and job.parent:
-            yield "It is a child job.", f"If {job.parent.type} is dead because of it, retry that job instead."
+            yield (
+                "It is a child job.",
+                f"If {parent} is dead because of it, retry that job instead.",
+            )
         if job.batch:
             yield "It belongs to a batch.", "If the batch has ended, its final job does not run again."
         if open_members:

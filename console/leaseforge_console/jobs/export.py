@@ -29,7 +29,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.list_parameters import refuse_unknown
 from leaseforge_console.paths import HOME
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.export import limit_export, prepare_export
+from leaseforge_control.actions.export import check_export, prepare_export
 
 _INFO = PageInfo("Export jobs", "jobs")
 
@@ -109,6 +109,7 @@ async def choose_format(
 ) -> Response[Any]:
     """Shows the dialog. With a format, it redirects to the file, or asks again if that lacks or reveals something."""
     query = parse_query(q)
+    ctx.identity.require_queues(*query.values("queue"))
     if not format:
         page = {
             "query": query,
@@ -130,14 +131,14 @@ async def choose_format(
 async def _inspect(
     ctx: RequestContext, query: JobQuery, choice: FormatChoice, *, with_content: bool, with_secrets: bool
 ) -> Download:
-    limited = await limit_export(ctx.store, ctx.identity, query, with_content=with_content, with_secrets=with_secrets)
-    counts = await ctx.store.run(count_jobs(limited))
+    resolved = await check_export(ctx.store, ctx.identity, query, with_content=with_content, with_secrets=with_secrets)
+    counts = await ctx.store.run(count_jobs(resolved))
     matches = counts.candidates if counts.total is None else counts.total
     download = Download(query, choice, with_content, with_secrets, matches, counts.total is not None)
     if choice.format is not Format.JSONL or not with_content or with_secrets:
         return download
     with ctx.console.exports.reserve(ctx.user):
-        exported, masked, is_all_checked = await count_masked(ctx.store, limited)
+        exported, masked, is_all_checked = await count_masked(ctx.store, resolved)
     if is_all_checked and exported < download.limit:
         download = replace(download, matches=exported, is_exact=True)
     return replace(download, exported=exported, masked=masked, is_all_checked=is_all_checked)

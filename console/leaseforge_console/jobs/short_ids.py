@@ -5,7 +5,6 @@ import re
 from leaseforge.features.search.find import scan_jobs
 from leaseforge.model import limits
 from leaseforge.model.query import WORD, JobQuery
-from leaseforge_control.reads.queries import limit_search
 from leaseforge_control.reads.reader import Reader
 
 MAX_CHECKED = 20_000
@@ -26,7 +25,6 @@ async def expand_short_id(reader: Reader, query: JobQuery) -> JobQuery | None:
 
 
 async def _find_ids(reader: Reader, query: JobQuery, prefix: str) -> list[str]:
-    query = await limit_search(reader.store, reader.identity, query)
     cursor, checked = None, 0
     while True:
         scan = await reader.store.run(scan_jobs(query, cursor=cursor, limit=limits.MAX_SEARCHED))

@@ -73,7 +73,9 @@ async def list_leases(
 ) -> Response[Any]:
     """Lists the running jobs: those of unresponsive workers first, then the longest running."""
     chosen = LeaseFilter(*(text.strip()[:MAX_TEXT] for text in (queue, job_type, worker)))
-    live_page = LivePage(Topic(_load, (ctx.console.cache, chosen, offset)), PageInfo("Leases", "leases"), views.build)
+    if chosen.queue:
+        ctx.identity.require_queues(chosen.queue)
+    live_page = LivePage(Topic(_load, (ctx.cache, chosen, offset)), PageInfo("Leases", "leases"), views.build)
     return await ctx.render_live("leases/index.html", live_page)
 
 

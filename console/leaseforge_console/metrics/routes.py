@@ -68,7 +68,7 @@ async def show_metrics(
     def build(snapshot: Snapshot, data: MetricsData) -> views.MetricsPage:
         return views.build_page(metrics_query, table_query, data, [queue.name for queue in snapshot.queues])
 
-    topic = Topic(_load, (ctx.console.cache, metrics_query))
+    topic = Topic(_load, (ctx.cache, metrics_query))
     page = LivePage(topic, PageInfo("Metrics", "metrics"), build)
     return await ctx.render_live("metrics/index.html", page, snapshot=await ctx.snapshot(metrics_query.queue))
 
@@ -81,7 +81,7 @@ async def show_metrics(
 )
 async def export_metrics(ctx: Ctx, metrics_query: NamedDependency[MetricsQuery]) -> Response[str]:
     """Downloads the table of types."""
-    data = await _load(ctx.store, await ctx.snapshot(metrics_query.queue), ctx.console.cache, metrics_query)
+    data = await _load(ctx.store, await ctx.snapshot(metrics_query.queue), ctx.cache, metrics_query)
     headers = {"Content-Disposition": f'attachment; filename="job-types-{metrics_query.range}.csv"'}
     return Response(views.build_csv(data), media_type="text/csv", headers=headers)
 

@@ -80,11 +80,11 @@ async def resume_selection(ctx: Ctx) -> Response[Any]:
 
 async def _read_selection(ctx: RequestContext, form: FormData) -> list[QueueInfo]:
     """Leaves out unknown and damaged queues. Raises QueueNotPermitted."""
-    snapshot = await ctx.live.snapshot()  # not cached: the dialog must show the current reasons
+    snapshot = await ctx.fresh_snapshot()  # not cached: the dialog must show the current reasons
     queues = [queue for queue in snapshot.queues if not queue.error]
     if form.text("all"):
         rows = find_all_matches(form, views.TABLE, [views.queue_row(queue, snapshot) for queue in queues])
-        return [row.info for row in rows if ctx.identity.has_queue(row.info.name)]
+        return [row.info for row in rows]
     names = set(form.values("queue", limit=limits.MAX_QUEUES))
     ctx.identity.require_queues(*sorted(names))
     return [queue for queue in queues if queue.name in names]

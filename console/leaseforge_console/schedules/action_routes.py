@@ -143,14 +143,11 @@ async def delete_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[st
 
 
 async def _read(ctx: RequestContext, name: str, queue: str | None) -> ScheduleView:
-    view = ScheduleView(await ctx.reader.run(get_schedule(name, queue=queue)))
-    ctx.identity.require_queues(view.info.queue)
-    return view
+    return ScheduleView(await ctx.reader.run(get_schedule(name, queue=queue)))
 
 
 async def _read_deletion(ctx: RequestContext, name: str, queue: str | None) -> DeleteDialog:
     queue = await ctx.store.run(find_schedule_queue(name, queue=queue))
-    ctx.identity.require_queues(queue)
     try:
         return DeleteDialog(name, queue, (await _read(ctx, name, queue)).definition_id)
     except ScriptFault:

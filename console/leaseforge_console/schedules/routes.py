@@ -108,7 +108,6 @@ async def update_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[st
 
 async def _stored_form(ctx: RequestContext, name: str, queue: str | None) -> ScheduleForm:
     info = await ctx.store.run(get_schedule(name, queue=queue))
-    ctx.identity.require_queues(info.queue)
     if info.is_declared:
         raise ScheduleInCode(name)
     defaults = await read_task_defaults(ctx.store, info.job.type, info.queue, is_schedule=True)

@@ -117,7 +117,7 @@ async def confirm_retry_from(ctx: Ctx, job_id: FromPath[str], number: FromPath[i
     job = await ctx.reader.run(get_job(job_id))
     if job.state not in ENDED:
         return await render_unavailable(ctx, job_id, describe_state(job.state))
-    steps = (await ctx.store.run(list_steps(job_id, queue=job.queue, limit=MAX_STEPS))).items
+    steps = (await ctx.reader.run(list_steps(job_id, queue=job.queue, limit=MAX_STEPS))).items
     again = [step for step in steps if step.number >= number]
     if not again or again[0].number != number:
         raise StepNotFound(job_id, number)

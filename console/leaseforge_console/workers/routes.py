@@ -71,14 +71,14 @@ async def list_workers(ctx: Ctx, table_query: NamedDependency[TableQuery]) -> Re
     """Shows the latest crashes and all workers."""
     build = partial(views.worker_list, query=table_query)
     return await ctx.render_live(
-        "workers/index.html", LivePage(Topic(_load_list, (ctx.console.cache,)), PageInfo("Workers", "workers"), build)
+        "workers/index.html", LivePage(Topic(_load_list, (ctx.cache,)), PageInfo("Workers", "workers"), build)
     )
 
 
 @get("/workers/{worker_id:str}", **permission(Permission.WORKERS_READ))
 async def show_worker(ctx: Ctx, worker_id: FromPath[str]) -> Response[Any]:
     """Shows a worker with its jobs, or its crash."""
-    topic = Topic(_load_worker, (ctx.console.cache, worker_id))
+    topic = Topic(_load_worker, (ctx.cache, worker_id))
     page = LivePage(topic, PageInfo("Worker", "workers"), lambda _, worker: worker)
     return await ctx.render_live("workers/show.html", page)
 
@@ -98,7 +98,7 @@ async def resume_worker(ctx: Ctx, worker_id: FromPath[str]) -> Response[Any]:
 @get("/workers/{worker_id:str}/stop", **confirms(catalog.WORKER_STOP))
 async def confirm_stop(ctx: Ctx, worker_id: FromPath[str]) -> Response[Any]:
     """Shows what a stop means for jobs and queues."""
-    snapshot = await ctx.live.snapshot()  # not cached: the warning must count a worker that has just exited
+    snapshot = await ctx.fresh_snapshot()  # not cached: the warning must count a worker that has just exited
     page = views.worker_details(await ctx.store.run(get_worker(worker_id)), snapshot)
     return await ctx.render_dialog("workers/confirm_stop.html", page, PageInfo("Stop worker", "workers"), snapshot)
 

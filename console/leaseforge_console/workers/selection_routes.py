@@ -79,7 +79,7 @@ async def _find_fitting(ctx: RequestContext, command: Command, ids: Sequence[str
 
 
 async def _render_dialog(ctx: RequestContext, command: Command, form: FormData, error: str = "") -> Response[str]:
-    snapshot = await ctx.live.snapshot()  # not cached: the warning must count a worker that has just exited
+    snapshot = await ctx.fresh_snapshot()  # not cached: the warning must count a worker that has just exited
     ids = form.values("worker", limit=limits.MAX_WORKERS)
     if form.text("all"):
         ids = tuple(worker.id for worker in find_all_matches(form, views.TABLE, snapshot.workers))

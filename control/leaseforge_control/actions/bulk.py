@@ -13,10 +13,11 @@ from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model.query import JobQuery
 from leaseforge.observability import log_events
 from leaseforge.store.call import Plan
-from leaseforge_control.actions.bulk_permissions import check_bulk_permission, limit_request, touched_queues
+from leaseforge_control.actions.bulk_permissions import check_bulk_permission, limit_request
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.task_access import authorize_move
 from leaseforge_control.background.wakeup import WakeupEvent
+from leaseforge_control.reads.limited_store import touched_queues
 
 MAX_AUDITED_QUERY = 500
 
@@ -29,13 +30,14 @@ async def create_operation(
     A repeated call with the same id returns the same operation. Raises BadInput, QueueNotFound, TooManyOperations,
     TooManyOwnOperations, or IdempotencyConflict if the id was used with a different action or query.
     """
-    request = replace(request, query=await context.store.run(resolve_query(request.query)))
+    request = replace(request, query=await context.limited_store.run(resolve_query(request.query)))
     engine.check_request(request)
     request = await limit_request(context.store, context.identity, request)
     _authorize(context, request)
     if request.change.to_queue is not None:
         await authorize_move(context, request.query, request.change.to_queue)
-    request = replace(request, about=await context.store.run(describe_selected_errors(request, with_messages=False)))
+    titles = await context.limited_store.run(describe_selected_errors(request, with_messages=False))
+    request = replace(request, about=titles)
     about = {"about": request.about} if request.about else {}
     context.note(action=request.action, **audit_fields(request.query), **about)
     if change := str(request.change):
@@ -90,7 +92,7 @@ def _authorize(context: ActionContext, request: BulkRequest) -> None:
 
 
 async def _run(context: ActionContext, event: str, operation_id: str, plan: Plan[BulkOperation]) -> BulkOperation:
-    _authorize(context, (await context.store.run(engine.get_operation(operation_id))).order)
+    _authorize(context, (await context.limited_store.run(engine.get_operation(operation_id))).order)
     operation = await context.store.run(plan)
     counts = operation.counts
     context.note(action=operation.order.action, state=operation.state, total=counts.total, done=counts.done)

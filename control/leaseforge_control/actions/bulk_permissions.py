@@ -2,13 +2,14 @@
 
 from dataclasses import replace
 
+from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.features.bulk.model import BulkAction, BulkRequest
 from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.errors import NotPermitted
-from leaseforge_control.reads.queries import limit_query, queues_of
 
 BULK_PERMISSIONS = (Permission.JOBS_WRITE, Permission.DLQ_WRITE, Permission.DELAYED_WRITE)
 """Permissions that allow some bulk operation. A user with none of them can only view operations."""
@@ -37,18 +38,17 @@ def accepted_permissions(request: BulkRequest) -> set[Permission]:
 
 def can_run(identity: Identity, request: BulkRequest) -> bool:
     """Returns whether the caller may create this operation."""
-    has_queues = all(map(identity.has_queue, request.query.values("queue")))
-    return has_queues and not identity.permissions.isdisjoint(accepted_permissions(request))
-
-
-def touched_queues(request: BulkRequest) -> tuple[str, ...]:
-    """The queues of the selected jobs, and the target of a move."""
-    return (*queues_of(request.query), *filter(None, [request.change.to_queue]))
+    return not identity.permissions.isdisjoint(accepted_permissions(request))
 
 
 async def limit_request(store: Store, identity: Identity, request: BulkRequest) -> BulkRequest:
     """Limits a new operation to the caller's queues, also if another user runs it. Raises QueueNotPermitted."""
-    return limit_restore(identity, replace(request, query=await limit_query(store, identity, request.query)))
+    query = request.query
+    if identity.queues is not None and not query.values("queue"):
+        own = [name for name in await store.run(list_queue_names()) if identity.has_queue(name)]
+        query = query.narrow(queue=own or None)
+    identity.require_queues(*query.values("queue") or [ALL_QUEUES])
+    return limit_restore(identity, replace(request, query=query))
 
 
 def limit_restore(identity: Identity, request: BulkRequest) -> BulkRequest:

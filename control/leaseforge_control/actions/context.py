@@ -11,6 +11,7 @@ from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.audit.action import Action
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.catalog import ActionRule, Scope
+from leaseforge_control.reads.limited_store import limit_store
 
 log = structlog.get_logger()
 
@@ -33,6 +34,11 @@ class ActionContext:
     def reason(self) -> str:
         """The reason given in the request, "" without one."""
         return self.audit.reason if self.audit else ""
+
+    @property
+    def limited_store(self) -> Store:
+        """Finds the subject of an action. For a limited caller it has only the caller's queues."""
+        return limit_store(self.store, self.identity.queues)
 
     def authorize(self, *queues: str) -> None:
         """Raises NotPermitted unless the caller may do the action in these queues. `ALL_QUEUES` stands for all.

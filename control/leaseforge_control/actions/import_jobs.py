@@ -79,7 +79,7 @@ def _describe(job: NewJob, enqueued: Enqueued, state: JobState | None) -> Import
 
 async def _compare(context: ActionContext, job: NewJob, earlier: Job | NewJob) -> ImportResult:
     """Returns the result for a job whose id is taken. It must not let the caller guess the content of others' jobs."""
-    is_own = is_creator(context.identity, earlier)
+    is_own = is_creator(context.identity, earlier) and context.identity.has_queue(earlier.queue)
     if not is_own and not may_read_payload(context.identity, earlier):
         return ImportResult(job.id, ResultCode.DUPLICATE, "another user imported a job with this id")
     size = len(job.payload) + len(earlier.payload or b"")

@@ -201,16 +201,19 @@ async def reveal_job(
 ) -> Job:
     """Returns a job whose payload and result the caller may see without masking. `shown` says in which form."""
     context.note(shown=shown)
-    return authorize_found(context, await load_job(context.store, reader.history, job_id, with_deleted=with_deleted))
+    return authorize_found(context, await load_job(reader.store, reader.history, job_id, with_deleted=with_deleted))
 
 
 async def authorize_job(context: ActionContext, job_id: str, queue: str | None = None) -> Job:
     """Finds the job, also a deleted one, and authorizes the action on it."""
-    return authorize_found(context, await context.store.run(get_job_summary(job_id, queue=queue, with_deleted=True)))
+    plan = get_job_summary(job_id, queue=queue, with_deleted=True)
+    return authorize_found(context, await context.limited_store.run(plan))
 
 
 def authorize_found(context: ActionContext, job: Job) -> Job:
-    """Notes the job in the audit entry and authorizes the action in its queue."""
+    """Notes the job in the audit entry and authorizes the action in its queue. Raises JobNotFound."""
+    if not context.identity.has_queue(job.queue):  # the journal has the jobs of all queues
+        raise JobNotFound(job.id)
     context.note(type=job.type, queue=job.queue)
     context.authorize(job.queue)
     return job

@@ -26,7 +26,7 @@ async def signal_job(context: ActionContext, job_id: str, name: str, value: byte
 
     Raises BadInput, SignalConflict, SignalTooLate, TooManySignals.
     """
-    job, identity = await context.store.run(get_job_summary(job_id, with_deleted=True)), context.identity
+    job, identity = await context.limited_store.run(get_job_summary(job_id, with_deleted=True)), context.identity
     if not identity.can(Permission.JOBS_WRITE) and not is_creator(identity, job):
         raise NotPermitted(Permission.JOBS_WRITE) if can_view(identity, job) else JobNotFound(job_id)
     authorize_found(context, job)

@@ -109,7 +109,7 @@ class WaitCounter:
 
     def _forget_deleted_queues(self, snapshot: Snapshot) -> None:
         """Their passes would go on delaying the others, and a new queue of the same name would get their counts."""
-        for name in {*self._took_s, *self._counts} - {info.name for info in snapshot.queues}:
+        for name in {*self._took_s, *self._counts} - {info.name for info in (snapshot.whole or snapshot).queues}:
             for by_queue in (self._counts, self._due_at, self._took_s):
                 by_queue.pop(name, None)
 

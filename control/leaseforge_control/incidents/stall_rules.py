@@ -97,11 +97,14 @@ def _blocked_lines(lines: BlockedLines, now: datetime) -> Incident:
 
 
 def _stalled_batch(batch: StalledBatch, now: datetime) -> Incident:
+    """Names no type of another queue, because users who are limited to the batch's queue read this text."""
+    is_local = batch.member.queue == batch.queue
+    member = batch.member if is_local else replace(batch.member, type="job")
     return Incident(
         "batch_stalled",
         f"The batch of {batch.type} does not advance",
-        f"Its open member, {_describe(batch.member, now)} in {batch.member.queue}.",
-        _open_job(batch.member),
+        f"Its open member, {_describe(member, now)} in {member.queue}.",
+        _open_job(member) if is_local else Action("Open batch", f"/jobs/{batch.id}", Permission.JOBS_READ),
         queue=batch.queue,
         subject=batch.id,
         count=batch.open,

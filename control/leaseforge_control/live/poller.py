@@ -26,12 +26,14 @@ from leaseforge.model.errors import (
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store
+from leaseforge_auth.access.queues import Queues
 from leaseforge_control.background.wait_counter import WaitCounter
 from leaseforge_control.incidents.failovers import FailoverWatcher
 from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.live.reservation import Reservation
 from leaseforge_control.live.snapshot import Snapshot
-from leaseforge_control.live.snapshot_cache import SnapshotCache
+from leaseforge_control.live.snapshot_cache import SnapshotCache, limit_snapshot
+from leaseforge_control.reads.limited_store import limit_store
 
 EVERY_S = 2.0
 LOOP = "live"
@@ -60,12 +62,13 @@ class Load(Protocol):
 class Topic:
     """The data of a page: a function that reads it, and its arguments. Equal topics are read once.
 
-    With `loop`, the topic has its own heartbeat under this name.
+    With `loop`, the topic has its own heartbeat under this name. With `queues`, it reads only those.
     """
 
     load: Load
     args: tuple[Hashable, ...] = ()
     loop: str = ""
+    queues: Queues = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,12 +265,14 @@ class Live:
 
     async def _load(self, topic: Topic, snapshot: Snapshot, at: float) -> Update | None:
         """Reads one topic. Returns None after an unexpected error, so that other pages still get their updates."""
+        store = limit_store(self._store, topic.queues)
         try:
-            return Update(at, snapshot, await topic.load(self._store, snapshot, *topic.args))
+            snapshot = await limit_snapshot(store, snapshot)
+            return Update(at, snapshot, await topic.load(store, snapshot, *topic.args))
         except BulkNotFound, JobNotFound, QueueNotFound, WorkerNotFound:
             return Update(at, snapshot, gone=True)
         except LeaseforgeError as error:
-            return Update(at, snapshot, trouble=str(error))
+            return Update(at, trouble=str(error))
         except Exception:
             self._crashed(topic.loop or LOOP)
             return None

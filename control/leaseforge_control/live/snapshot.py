@@ -8,8 +8,10 @@ from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.bulk.actions import OpenOperations
 from leaseforge.features.workers.model import WorkerInfo, WorkerState, separate_claimed_ahead
 from leaseforge.model.jobs import JobState
+from leaseforge_auth.access.queues import Queues, covers
 from leaseforge_control.diagnosis import Diagnosis, diagnose, needs_worker
 from leaseforge_control.incidents.model import Incident, IncidentRecord
+from leaseforge_control.reads.limited_store import has_incident, limit_worker
 
 ALL_QUEUES = "*"
 """In `Snapshot.serving`: the queues that no worker has found yet."""
@@ -24,8 +26,8 @@ class Snapshot:
 
     `now` is the clock of Redis if known, so that ages do not depend on this machine's clock. `serving` maps
     each queue to the workers that claim from it. `incident_records` has the stored open incidents by key.
-    `IncidentMonitor` adds `incidents`, the number of dead jobs with a new error (`new_failures`), and the number of
-    each queue's jobs that `expired` in the last hour.
+    `IncidentMonitor` adds `incidents`, and for each queue the number of dead jobs with a new error (`new_failures`)
+    and of jobs that `expired` in the last hour. The snapshot of a limited caller was cut from `whole`.
     """
 
     now: datetime
@@ -34,9 +36,10 @@ class Snapshot:
     operations: OpenOperations = NO_OPERATIONS
     serving: Mapping[str, tuple[WorkerInfo, ...]] = field(default_factory=dict)
     incidents: tuple[Incident, ...] = ()
-    new_failures: int = 0
+    new_failures: Mapping[str, int] = field(default_factory=dict)
     expired: Mapping[str, int] = field(default_factory=dict)
     incident_records: Mapping[str, IncidentRecord] = field(default_factory=dict)
+    whole: Snapshot | None = None
 
     @classmethod
     def of(
@@ -52,6 +55,24 @@ class Snapshot:
         in_order = tuple(sorted(workers, key=lambda worker: (worker.host, worker.pid, worker.id)))
         by_name = tuple(separate_claimed_ahead(by_name, in_order))
         return cls(now, by_name, in_order, operations, _serving(in_order))
+
+    def within(self, queues: Queues, operations: OpenOperations) -> Snapshot:
+        """Returns the part that a caller with these queues sees."""
+        workers = tuple(limit_worker(queues, worker) for worker in self.workers)
+        return Snapshot(
+            now=self.now,
+            queues=tuple(queue for queue in self.queues if covers(queues, queue.name)),
+            workers=workers,
+            operations=operations,
+            serving=_serving(workers),
+            incidents=tuple(incident for incident in self.incidents if has_incident(queues, incident)),
+            new_failures={name: count for name, count in self.new_failures.items() if covers(queues, name)},
+            expired={name: count for name, count in self.expired.items() if covers(queues, name)},
+            incident_records={
+                key: record for key, record in self.incident_records.items() if has_incident(queues, record.incident)
+            },
+            whole=self,
+        )
 
     @property
     def unmuted_incidents(self) -> list[Incident]:
@@ -89,7 +110,8 @@ class Snapshot:
 
     def diagnose(self, queue: QueueInfo) -> Diagnosis | None:
         """Says why the jobs of a queue wait. None if it runs normally."""
-        return diagnose(queue, self.workers_of(queue.name), self.queues)
+        whole = self.whole or self  # other queues may fill the slots
+        return diagnose(queue, whole.workers_of(queue.name), whole.queues)
 
 
 def _serving(workers: Sequence[WorkerInfo]) -> Mapping[str, tuple[WorkerInfo, ...]]:

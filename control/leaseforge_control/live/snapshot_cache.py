@@ -17,6 +17,7 @@ from leaseforge_control.incidents.model import IncidentRecord
 from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.incidents.store import list_open
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.reads.limited_store import LimitedStore, whole_store
 
 CACHE_S = 3.0
 """Longer than the poller's interval, so that the cached snapshot stays valid while any page is open."""
@@ -30,7 +31,15 @@ async def read_snapshot(store: Store) -> Snapshot:
     Concurrent requests share a read. No request gets a read that started before it, because that might lack the
     user's last change.
     """
-    return await _SHARED.get(store)
+    return await limit_snapshot(store, await _SHARED.get(whole_store(store)))
+
+
+async def limit_snapshot(store: Store, snapshot: Snapshot) -> Snapshot:
+    """Returns the part of a whole snapshot that `store` shows."""
+    if not isinstance(store, LimitedStore):
+        return snapshot
+    operations = await store.run(count_open_operations()) if snapshot.operations.unfinished else snapshot.operations
+    return snapshot.within(store.queues, operations)
 
 
 async def _read_snapshot(store: Store) -> Snapshot:

@@ -17,7 +17,6 @@ from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.jobs.arguments import find_words, parse_words
-from leaseforge_control.reads.queries import limit_query
 
 MAX_PAYLOAD_BYTES = 64 * 1024
 MAX_JOBS = 20_000
@@ -81,13 +80,13 @@ class _Search:
                 return
 
 
-async def limit_to_payloads(store: Store, identity: Identity, query: JobQuery) -> JobQuery:
+def _limit_to_payloads(identity: Identity, query: JobQuery) -> JobQuery:
     """Narrows a query to the jobs whose payloads the caller may read. Raises NotPermitted."""
     if not (identity.can(Permission.PAYLOADS_READ) and identity.can(Permission.JOBS_READ)):
         if not identity.can(Permission.JOBS_READ_OWN):
             raise NotPermitted(Permission.PAYLOADS_READ)
         query = query.narrow(creator=identity.creator)
-    return await limit_query(store, identity, query)
+    return query
 
 
 async def search_arguments(
@@ -99,7 +98,7 @@ async def search_arguments(
     """
     check_page(0, limit)
     search = _Search(parse_words(text), limit)
-    query = await limit_to_payloads(store, identity, await store.run(resolve_query(query)))
+    query = _limit_to_payloads(identity, await store.run(resolve_query(query)))
     is_first_page, scanned = cursor is None, 0
     while True:
         scan = await store.run(scan_jobs(query, cursor=cursor, limit=min(limits.MAX_SEARCHED, MAX_JOBS - scanned)))

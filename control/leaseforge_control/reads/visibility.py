@@ -1,6 +1,9 @@
-"""Removes the data that a caller may not see, with one rule for each kind of data."""
+"""Removes the data that a caller may not see from a result, with one rule for each kind of data.
 
-from collections.abc import Mapping
+`LimitedStore` has left out the other queues before. Only what a job records about its relatives there is left.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, fields, is_dataclass, replace
 from datetime import date, datetime, timedelta, tzinfo
 from enum import Enum
@@ -10,22 +13,17 @@ from typing import Any, cast
 from msgspec import Raw, Struct, structs
 
 from leaseforge.core.queries.queues import QueueInfo
-from leaseforge.features.bulk.model import BulkRequest
 from leaseforge.features.schedules.model import ScheduleInfo
-from leaseforge.features.search.composition import Composition
+from leaseforge.features.search.family import Family, FamilyMember
 from leaseforge.features.statistics.history import Throughput
 from leaseforge.features.statistics.trends import History
 from leaseforge.features.workers.model import WorkerInfo
 from leaseforge.model.jobs import ErrorGroup, Job
-from leaseforge.model.query import JobQuery
+from leaseforge.model.steps import Child
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import limit_job
 from leaseforge_auth.access.permissions import Permission
-from leaseforge_auth.access.queues import ALL_QUEUES
-from leaseforge_control.reads.queries import is_field_term, queues_of
 
-HIDDEN_VALUE = "hidden"
-"""Replaces the value of a search field in a query."""
 PUBLIC_TYPES = frozenset({str, int, float, bool, NoneType, datetime, ErrorGroup, History, QueueInfo, Throughput})
 """Types with nothing to hide. Pages have thousands of such values, so `limit` does not look inside them."""
 _VALUE_TYPES = (str, bytes, Raw, int, float, Enum, date, timedelta, tzinfo)
@@ -61,22 +59,23 @@ def _limit(identity: Identity, data: object) -> object:
             if identity.can(Permission.PAYLOADS_READ, data.queue):
                 return data
             return replace(data, job=replace(data.job, payload=b""))
-        case WorkerInfo():  # the log of a crash may quote any of its jobs
-            can_read = all(identity.can(Permission.PAYLOADS_READ, queue) for queue in data.queues or [ALL_QUEUES])
-            return data if can_read else structs.replace(data, last_log="")
-        case Composition():
-            if identity.has_queue(data.queue):
-                return data
-            return replace(data, tags=tuple(tag for tag in data.tags if ":" not in tag.value))
-        case BulkRequest():
-            if all(map(identity.has_queue, queues_of(data.query))):
-                return data
-            return replace(data, query=_hide_fields(data.query))
+        case WorkerInfo():  # the log of a crash may quote its jobs
+            return data if identity.can(Permission.PAYLOADS_READ) else structs.replace(data, last_log="")
+        case Child():
+            return data if identity.has_queue(data.queue) else Child(data.id, data.queue, data.state)
+        case Family() if identity.queues is not None:
+            data = replace(data, members=tuple(_own_members(identity, data.members)))
     return _limit_parts(identity, data)
 
 
-def _hide_fields(query: JobQuery) -> JobQuery:
-    return JobQuery(tuple(replace(term, value=HIDDEN_VALUE) if is_field_term(term) else term for term in query.terms))
+def _own_members(identity: Identity, members: Iterable[FamilyMember]) -> Iterator[FamilyMember]:
+    """Closes the gaps in the tree. A follow-up that seems to be missing may be in another queue."""
+    above: list[int] = []
+    for member in members:
+        above = [depth for depth in above if depth < member.depth]
+        if identity.has_queue(member.queue):
+            yield replace(member, depth=len(above), missing_follow_ups=0)
+            above.append(member.depth)
 
 
 def _limit_parts(identity: Identity, data: Any) -> object:

@@ -22,7 +22,7 @@ from leaseforge.features.bulk.model import BulkAction, BulkRequest
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge_api.events.feed import MAX_KEPT, EventFeed
+from leaseforge_api.events.feed import MAX_KEPT, EventFeed, _Item
 from leaseforge_api.server.serve import listen, server_of
 from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.access.permissions import Role
@@ -390,7 +390,7 @@ async def test_a_slow_reader_gets_the_whole_state_again(store: Store) -> None:
     async def read(workers: int) -> None:
         snapshot = Snapshot.of([], [])
         await feed._read(store, snapshot)
-        feed._note({(topic, key): key for topic, key in _workers(workers)}, [], snapshot.now)
+        feed._note({(topic, key): _Item(key) for topic, key in _workers(workers)}, [], snapshot.now)
 
     await read(0)
     begun = feed.number

@@ -92,11 +92,15 @@ async def test_the_journal_keeps_to_the_callers_queues_and_own_jobs(journaled, s
     own = await journaled.get("/api/jobs/history", headers=bearer(Role.PRODUCER))
     others = await journaled.get("/api/jobs/history?created_by=admin", headers=bearer(Role.PRODUCER))
     listed = await journaled.get("/api/jobs/history", headers=limited)
+    unknown = await journaled.get("/api/jobs/history", headers=await create_token(store, ["new.*"]))
+    by_prefix = await journaled.get("/api/jobs/history", headers=await create_token(store, ["ma*"]))
 
     assert (job_id in own.text, others_id in own.text, "zq4711" in own.text) == (True, False, True)
     assert others.json()["items"] == []
-    assert (job_id in listed.text, "zq4711" in listed.text) == (True, False)
-    await check_refusal(store, await journaled.delete(f"/api/jobs/{others_id}", headers=limited), "mail")
+    assert (listed.json()["items"], unknown.json()["items"], len(by_prefix.json()["items"])) == ([], [], 2)
+    for method in ("GET", "DELETE"):
+        assert (await journaled.request(method, f"/api/jobs/{others_id}", headers=limited)).status_code == 404
+    await check_refusal(store, await journaled.get("/api/jobs/history?queue=mail", headers=limited), "mail")
 
 
 async def test_while_postgres_is_away_only_jobs_that_redis_lacks_fail(

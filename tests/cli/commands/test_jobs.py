@@ -36,7 +36,7 @@ def test_a_job_is_shown_with_its_failed_attempts(run: Run, api_store: SyncStore)
 
 def test_show_says_that_the_caller_may_not_read_the_payload(run, api, api_store, monkeypatch):
     job_id = kill(api_store, "cli.foreign")
-    body = {"name": "cli-foreign", "role": "operator", "queues": ["cli.own"]}
+    body = {"name": "cli-foreign", "role": "viewer"}
     made = httpx.post(f"{api.url}/api/tokens", json=body, headers={"Authorization": f"Bearer {api.token}"})
     monkeypatch.setenv("LEASEFORGE_TOKEN", made.json()["token"])
 

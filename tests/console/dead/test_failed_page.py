@@ -1,6 +1,5 @@
 import html
 import re
-from types import SimpleNamespace
 
 import pytest
 from httpx import Response
@@ -169,11 +168,10 @@ def test_actions_use_a_query_only_if_it_selects_the_listed_groups(search, listed
     groups = [sample.error_group(key=f"{key}{number or ''}") for number in range(listed)]
     page = views.build(Page(tuple(groups), total, 0, listed), [], parse_search(search), 0)
 
-    fields = page.select_matches(SimpleNamespace(has_queue=lambda _: True))
+    fields = page.select_matches()
 
     assert (fields and list(fields)[-1]) == selection
     assert page.is_too_wide == (selection is None and search != "nothing")
-    assert page.select_matches(SimpleNamespace(has_queue=lambda _: False)) is None
 
 
 async def test_search_explains_an_invalid_filter_and_offers_older_messages(operator, store):

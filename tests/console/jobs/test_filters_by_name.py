@@ -134,10 +134,10 @@ async def test_a_choice_joins_the_other_filters(viewer):
     assert re.search("state: waiting type: send mail .* All 1 ", text)
 
 
-@pytest.mark.parametrize(("queues", "choices"), [(("mail",), []), (("cards", "mail"), QUEUES[:2])])
-async def test_a_limited_user_is_offered_only_their_queues(stranger, store, queues, choices):
+@pytest.mark.parametrize(("queues", "choices"), [(("mail",), []), (("cards", "mail"), QUEUES[:2] + TYPES[:2])])
+async def test_a_limited_user_is_offered_only_their_queues_and_types(stranger, store, queues, choices):
     await store.run(declare_account("mila", password_hash=PASSWORD_HASH, roles=[Role.OPERATOR], queues=queues))
     await stranger.post("/console/login", username="mila", password=PASSWORD)
 
-    assert await options(stranger) == choices + TYPES
+    assert await options(stranger) == choices
     assert await offers(stranger, "mail") == ["queue:mail", TYPES[0]]

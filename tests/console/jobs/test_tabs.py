@@ -107,4 +107,4 @@ async def test_limited_search_counts_only_the_held_jobs_of_own_queues(operator, 
     limit_root(redis_url, ["mail"], Role.OPERATOR, "operator")
 
     assert "Waiting 3 " in await operator.text("/console/jobs?q=order:7")
-    assert "Waiting 6 " in await operator.text("/console/jobs?q=type:echo")
+    assert "Waiting 3 " in await operator.text("/console/jobs?q=type:echo")

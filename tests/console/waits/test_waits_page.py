@@ -4,10 +4,10 @@ import asyncio
 import html
 import re
 from datetime import UTC, datetime
-from types import SimpleNamespace
 
 import pytest
 
+from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job, requeue_job
 from leaseforge.core.transitions.steps import decide_step
@@ -22,8 +22,9 @@ from leaseforge_auth.audit.store import read_newest_entries
 from leaseforge_console.cache import TimedCache
 from leaseforge_console.waits import routes, views
 from leaseforge_control.background import wait_counter
+from leaseforge_control.live.snapshot import Snapshot
 from tests.console.browsing import hidden_fields, words
-from tests.control.actions.limited import check_refusal, limit_root
+from tests.control.actions.limited import limit_root
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import finish_part, save, start, steps_of, suspend
@@ -125,7 +126,7 @@ async def test_the_counts_of_a_deleted_queue_are_forgotten(store, queue, monkeyp
     monkeypatch.setattr(wait_counter, "MAX_AT_ONCE", 0)
     [job_id] = add_waits(queue, 1, StepKind.SIGNAL)
     counter, now = wait_counter.WaitCounter(store), datetime.now(UTC)
-    snapshot = SimpleNamespace(queues=[await store.run(get_queue(queue.name))], now=now)
+    snapshot = Snapshot(now, (await store.run(get_queue(queue.name)),), ())
 
     async def has_groups():
         return bool((await counter.read(snapshot)).groups)
@@ -134,7 +135,7 @@ async def test_the_counts_of_a_deleted_queue_are_forgotten(store, queue, monkeyp
     try:
         await eventually(has_groups)
         queue.run(cancel_job(job_id, action_id="op"))
-        await counter.read(SimpleNamespace(queues=[], now=now))
+        await counter.read(Snapshot(now, (), ()))
 
         assert not await has_groups()
     finally:
@@ -195,19 +196,17 @@ async def test_signals_go_to_the_name_of_the_signal_unless_a_value_does_not_fit(
     )
 
 
-async def test_a_limited_account_sees_its_queue_first_and_answers_only_there(admin, queue, redis_url, store):
+async def test_a_limited_account_sees_and_answers_only_the_waits_of_its_queue(admin, queue, redis_url, store):
     others = add_waits(queue, 1, StepKind.APPROVAL, job_type="theirs")
     with LiveQueue(redis_url, "mine") as mine:
         own = add_waits(mine, 1, StepKind.SLEEP, job_type="ours")
     limit_root(redis_url, ["mine"], Role.OPERATOR, username="admin")
 
-    page, group = await admin.text("/console/waits"), await open_group(admin, "theirs")
-    refused = await admin.post("/console/waits/skip", wait=selection(own + others))
+    page = await admin.text("/console/waits")
+    await admin.post("/console/waits/skip", wait=selection(own + others))
 
-    assert page.index("ours") < page.index("theirs")
-    assert ("order o-" in words(group), 'name="wait"' in group) == (False, False)
-    await check_refusal(store, refused, "line", "job.skip")
-    assert "ours" in await admin.text("/console/waits")
+    assert ("ours" in page, "theirs" in page) == (True, False)
+    assert [(await store.run(get_job(job_id))).state for job_id in own + others] == ["ready", "scheduled"]
 
 
 async def test_a_viewer_gets_no_dialog(viewer):

@@ -210,6 +210,8 @@ async def test_an_action_is_audited_and_refuses_callers_who_are_limited_to_other
     queue = "*" if opt[RULE].scope is Scope.GLOBAL else row.queue
     limited_token = await create_token(store, ["other", "dead.*"])
 
+    is_schedule_by_name = "schedule" in subject and not is_form and method != "PUT"
+
     async def send(headers):
         if is_form:
             return await visitor.post(form.action, form.fields)
@@ -225,7 +227,13 @@ async def test_an_action_is_audited_and_refuses_callers_who_are_limited_to_other
             queue = queue or await queue_of(store, subject, form)
             before = await settled(redis_url) if "operation_id" in subject else stored(redis_url)
             for headers in [bearer] if path.startswith("/console") else [bearer, limited_token]:
-                await check_refusal(store, await send(headers), queue, opt[RULE].audit)
+                refused = await send(headers)
+                if path.startswith(("/console/waits/", f"/console{JOB}/delete")):  # they report a job that is gone
+                    assert refused.status_code == 303
+                elif subject.keys() & {"job_id", "operation_id", "incident_id"} or is_schedule_by_name:
+                    assert (refused.status_code, "send_email" in refused.text) == (404, False)
+                else:
+                    await check_refusal(store, refused, queue, opt[RULE].audit)
             assert changes(before, stored(redis_url)) == {}
             limit_root(redis_url, None if queue == "*" else [queue, form.fields.get("to_queue", queue)])
         answer = await send(bearer)

@@ -110,7 +110,6 @@ async def test_restoring_a_dead_job_needs_a_permission_for_dead_jobs(store):
     ("action", "query", "expected"),
     [
         (BulkAction.RESTORE, "queue:mail was:dead", True),
-        (BulkAction.RESTORE, "queue:shop was:dead", False),
         (BulkAction.RESTORE, "queue:mail", False),
         (BulkAction.ERASE, "queue:mail was:dead", False),
     ],

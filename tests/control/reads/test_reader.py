@@ -10,10 +10,8 @@ from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.steps import decide_step
 from leaseforge.core.transitions.worker import Outcome
-from leaseforge.features.bulk.model import BulkAction, BulkRequest
 from leaseforge.features.journal.history import HistoryPage
 from leaseforge.features.schedules.actions import get_schedule, save_schedule
-from leaseforge.features.search.composition import get_composition
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.query import parse_query
 from leaseforge.model.schedule import Schedule
@@ -21,7 +19,7 @@ from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
-from leaseforge_control.reads.queries import is_limited_search, limit_query
+from leaseforge_control.reads.limited_store import limit_worker
 from leaseforge_control.reads.reader import Reader
 from leaseforge_control.reads.visibility import FromPayload, limit
 from tests.console import sample
@@ -32,10 +30,9 @@ from tests.support.steps import save, start, start_children, suspend
 
 VIEWER = caller(Permission.JOBS_READ)
 MAIL_TEAM = caller(Permission.JOBS_READ, Permission.PAYLOADS_READ, queues=("mail",))
-SHOP_TEAM = caller(Permission.JOBS_READ, Permission.PAYLOADS_READ, queues=("shop",))
 
 for_each_caller = pytest.mark.parametrize(
-    ("identity", "can_read"), [(MAIL_TEAM, True), (SHOP_TEAM, False), (VIEWER, False)], ids=["mail", "shop", "viewer"]
+    ("identity", "can_read"), [(MAIL_TEAM, True), (VIEWER, False)], ids=["mail", "viewer"]
 )
 
 
@@ -72,7 +69,7 @@ def test_crash_logs_and_values_from_payloads_are_protected(identity, can_read):
 
 @pytest.mark.parametrize("queues", [("mail", "shop"), ()])
 def test_a_crash_log_needs_all_queues_of_its_worker(queues):
-    assert limit(MAIL_TEAM, sample.worker(*queues, last_log="secret")).last_log == ""
+    assert limit_worker(MAIL_TEAM.queues, sample.worker(*queues, last_log="secret")).last_log == ""
 
 
 @for_each_caller
@@ -103,22 +100,6 @@ async def test_a_viewer_sees_the_decision_of_an_approval(store, mail):
     assert b"grace" in (await reader.get_step(job, 1)).step.value
 
 
-@pytest.mark.parametrize(("identity", "tags"), [(MAIL_TEAM, {"urgent", "order:7"}), (SHOP_TEAM, {"urgent"})])
-async def test_plain_tags_are_public_and_fields_need_the_queue(identity, tags, store):
-    await store.run(enqueue_job(new_job("echo", queue="mail", tags=("urgent", "order:7"))))
-    reader = Reader(store, identity)
-
-    assert {tag.value for tag in (await reader.run(get_composition("mail"))).tags} == tags
-    assert (await reader.count_jobs(parse_query("queue:mail tag:urgent"))).total == 1
-
-
-@pytest.mark.parametrize(("queue", "value"), [("queue:mail", "7"), ("queue:shop", "hidden"), ("", "hidden")])
-def test_the_fields_of_an_operation_need_all_its_queues(queue, value):
-    request = BulkRequest(BulkAction.CANCEL, parse_query(f"{queue} order:7"), "grace")
-
-    assert limit(MAIL_TEAM, request).query == parse_query(f"{queue} order:{value}")
-
-
 async def test_the_creator_of_a_job_needs_a_permission_to_read_it(store):
     job = new_job("echo", [1], created_by="ada")
     await store.run(enqueue_job(job))
@@ -147,7 +128,7 @@ async def test_a_job_is_limited_whether_it_comes_from_redis_or_the_journal(ident
     assert from_redis.payload == from_journal.payload == (b"[1]" if can_read else b"")
 
 
-async def test_a_count_by_field_covers_only_the_callers_queues(store):
+async def test_a_count_covers_only_the_callers_queues(store):
     for queue in ("mail", "shop"):
         await store.run(store_unchecked_job(queue=queue, search=("order:7",)))
     reader = Reader(store, MAIL_TEAM)
@@ -155,11 +136,3 @@ async def test_a_count_by_field_covers_only_the_callers_queues(store):
     assert (await reader.count_jobs(parse_query("order:7"))).total == 1
     with pytest.raises(NotPermitted, match="shop"):
         await reader.count_jobs(parse_query("queue:mail queue:shop order:7"))
-
-
-async def test_the_query_of_an_unlimited_caller_is_not_narrowed_to_todays_queues(store):
-    await store.run(enqueue_job(new_job("echo", queue="mail")))
-    query = parse_query("order:7")
-
-    assert not is_limited_search(VIEWER, query)
-    assert await limit_query(store, VIEWER, query) == query

@@ -68,5 +68,6 @@ def read_token_form(creator: Identity, form: FormData, old: ApiToken | None) -> 
     """Reads the submitted form. Raises BadInput for unknown options."""
     name = old.name if old else form.text("name").strip()
     kind = old.kind if old else next(iter(form.choices("kind", TokenKind)), TokenKind.PERSONAL)
-    roles, permissions = form.choices("role", Role)[:1], form.choices("permissions", Permission)
+    roles = form.choices("role", Role)[:1]
+    permissions = () if roles else form.choices("permissions", Permission)  # browsers also send hidden ticks
     return TokenForm(creator, name, kind, roles, permissions, form.text("lifetime"), form.text("queues"), replaces=old)

@@ -294,7 +294,7 @@ async def test_replacement_keeps_the_jobs_and_keys_of_a_program_without_a_gap(cl
 
 @pytest.mark.parametrize("ttl_s", [3600, None])
 async def test_replacement_has_the_access_and_lifetime_of_the_old_token_unless_others_are_sent(client, admin, ttl_s):
-    old = await make(client, admin, **SHOP, permissions=["queues:read"], queues=["mail"], expires_in_seconds=ttl_s)
+    old = await make(client, admin, **SHOP, queues=["mail"], expires_in_seconds=ttl_s)
     await replace(client, admin, old)
     await replace(client, admin, old, **SHOP | {"role": "viewer"}, queues=["sms"], expires_in_seconds=60)
 
@@ -304,7 +304,7 @@ async def test_replacement_has_the_access_and_lifetime_of_the_old_token_unless_o
         return token["name"], token["kind"], token["roles"], token["permissions"], token["queues"], lifetime
 
     listed = sorted(map(describe, (await client.get("/api/tokens", headers=admin)).json()["items"]), key=str)
-    same = ("shop", "service", ["producer"], ["queues:read"], ["mail"], ttl_s)
+    same = ("shop", "service", ["producer"], [], ["mail"], ttl_s)
     assert listed == [same, same, ("shop", "service", ["viewer"], [], ["sms"], 60)]
 
 
@@ -342,3 +342,25 @@ async def test_who_may_replace_which_token(client, admin, bearer):
     statuses = [(await replace(client, headers, old, **fields)).status_code for headers, old, fields, _ in cases]
 
     assert statuses == [status for *_, status in cases]
+
+
+async def test_a_role_and_permissions_together_are_refused(client, admin):
+    asked = {"name": "reports", "role": "viewer", "permissions": ["queues:write"]}
+
+    answer = await client.post("/api/tokens", json=asked, headers=admin)
+
+    assert (answer.status_code, "must be left out with a role" in answer.text) == (400, True)
+    assert (await client.get("/api/tokens", headers=admin)).json()["items"] == []
+
+
+async def test_a_stored_token_with_a_role_and_permissions_is_shown_and_replaced_with_both(client, admin, redis_client):
+    old = await make(client, admin, **SHOP)
+    redis_client.hset(keys.api_token(old["id"]), "permissions", "queues:read")
+
+    new = (await replace(client, admin, old)).json()
+
+    listed = (await client.get("/api/tokens", headers=admin)).json()["items"]
+    combined = ["jobs:enqueue", "jobs:read_own", "queues:read"]
+    assert [(token["roles"], token["permissions"]) for token in listed] == [([], combined)] * 2
+    for token in (old, new):
+        assert (await client.get("/api/auth/me", headers=shown(token))).json()["permissions"] == combined

@@ -366,3 +366,17 @@ async def test_name_of_a_revoked_service_token_passes_only_to_the_same_program(v
 
     assert (refused.status_code, created.status_code) == (409, 201)
     assert f'id="ended-{old_id}"' in refused.text
+
+
+async def test_a_custom_token_that_is_replaced_by_a_viewer_cannot_write_and_is_marked_as_old(ada):
+    fields = {"name": "reports", "permissions": "queues:write", "lifetime": "604800"}
+    created = await ada.post("/console/account/tokens/new", fields)
+    old_id = _TOKEN.findall(created.text)[0].split("_")[1]
+
+    replaced = await ada.post("/console/account/tokens/new", fields | {"role": "viewer", "replaces": old_id})
+
+    headers = {"authorization": f"Bearer {_TOKEN.findall(replaced.text)[0]}"}
+    assert "queues:write" not in (await ada.client.get("/api/auth/me", headers=headers)).json()["permissions"]
+    rows = re.findall(r'<tr id="token-(\w+)">(.*?)</tr>', (await ada.get("/console/account")).text, re.DOTALL)
+    marks = {token_id == old_id: (">Old<" in row, "Replace…" in row) for token_id, row in rows}
+    assert marks == {True: (True, False), False: (False, True)}

@@ -20,7 +20,7 @@ _WITH_SUFFIX = re.compile(rf"(.+)-[0-9a-f]{{{_SUFFIX_DIGITS}}}")
 
 
 async def resolve_username(store: Store, username: str) -> str:
-    """Returns the stored spelling of an e-mail address. Other names must match exactly: `Bob` and `bob` can coexist."""
+    """Returns the stored spelling of an e-mail address. Other names match exactly: Redis may have `Bob` and `bob`."""
     is_address = "@" in username and USERNAME.fullmatch(username)
     return await store.run(find_username(username)) if is_address else username
 

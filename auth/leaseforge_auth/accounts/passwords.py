@@ -109,18 +109,24 @@ def password_problem(password: str, username: str = "") -> str | None:
     """Returns why a new password is not accepted, or None if it is."""
     if len(password) < MIN_PASSWORD_CHARACTERS or len(_as_bytes(password)) > MAX_PASSWORD_BYTES:
         return f"must have at least {MIN_PASSWORD_CHARACTERS} characters and at most {MAX_PASSWORD_BYTES:,} bytes"
-    if _is_easy_to_guess(password.casefold(), username.casefold()):
-        return "is too easy to guess: use several unrelated words, not a common password, a name or a pattern"
+    weakness = _find_weakness(password.casefold(), username.casefold())
+    return weakness and f"is too easy to guess: {weakness}"
+
+
+def _find_weakness(password: str, username: str) -> str | None:
+    if len(set(password)) < 5:
+        return "use at least 5 different characters"
+    if len(password) < 12 and not any(character.isalpha() for character in password):
+        return "add letters, or use at least 12 characters"
+    if any(password in pattern for pattern in _PATTERNS):
+        return "it follows a pattern on the keyboard"
+    if _has_only_common_words(password, username):
+        return "it has only one or two common words or parts of the username, so add another word"
     return None
 
 
-def _is_easy_to_guess(password: str, username: str) -> bool:
-    """Finds patterns, and one or two common words or parts of the username with up to 8 other characters."""
-    has_letters = any(character.isalpha() for character in password)
-    if len(set(password)) < 5 or (not has_letters and len(password) < 12):
-        return True
-    if any(password in pattern for pattern in _PATTERNS):
-        return True
+def _has_only_common_words(password: str, username: str) -> bool:
+    """Finds one or two common words or parts of the username, with up to 8 other characters."""
     words = _common_words() | {_letters(username), *re.findall("[a-z]{3,}", username)}
     core = password.strip(_DECORATION)
     for text in (_letters(password), _letters(core.translate(_LOOKALIKES))):

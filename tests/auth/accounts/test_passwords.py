@@ -92,7 +92,20 @@ async def test_a_caller_that_goes_away_still_counts_until_its_check_is_done(monk
     ],
 )
 def test_passwords_that_are_easy_to_guess_are_refused_with_advice(password: str) -> None:
-    assert "several unrelated words" in (password_problem(password, "ada.lovelace@example.com") or "")
+    assert "too easy to guess" in (password_problem(password, "ada.lovelace@example.com") or "")
+
+
+@pytest.mark.parametrize(
+    ("password", "rule"),
+    [
+        ("abababab", "at least 5 different characters"),
+        ("73918264", "add letters, or use at least 12 characters"),
+        ("1qaz2wsx", "a pattern on the keyboard"),
+        ("green-Falcon-77", "only one or two common words"),
+    ],
+)
+def test_a_refusal_names_the_broken_rule(password: str, rule: str) -> None:
+    assert rule in (password_problem(password) or "")
 
 
 @pytest.mark.parametrize(

@@ -144,6 +144,7 @@ async def test_password_change_signs_out_other_browsers(
         ({"current": "wrong", "new": NEW, "again": NEW}, "Wrong password."),
         ({"current": PASSWORD, "new": NEW, "again": NEW + "x"}, "The passwords do not match."),
         ({"current": PASSWORD, "new": "short", "again": "short"}, "Must have at least 8 characters"),
+        ({"current": PASSWORD, "new": PASSWORD, "again": PASSWORD}, "Must differ from the current password."),
         ({}, "Wrong password."),
     ],
 )
@@ -344,12 +345,9 @@ def test_user_agent_is_shortened(agent: str, text: str) -> None:
 async def test_producer_lands_on_the_account_page(visit: Callable[[Role], Any]) -> None:
     producer: Visitor = await visit(Role.PRODUCER)
 
-    again = await producer.post("/console/login", username="producer", password=PASSWORD)
-    refused = await producer.get("/console")
+    home = await producer.get("/console")  # where a password and single sign-on lead
 
-    assert again.headers["location"] == "/console/account"
-    assert refused.status_code == 403
-    assert 'href="/console/account"' in refused.text
+    assert (home.status_code, home.headers["location"]) == (303, "/console/account")
     text = words((await producer.get("/console/account")).text)
     assert "Permissions Jobs View own, enqueue" in text
 

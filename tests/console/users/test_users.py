@@ -95,6 +95,7 @@ async def test_new_user_gets_a_temporary_password(admin: Visitor, log_in: Callab
         ({"username": ""}, 422, "Must be 1 to 64 characters"),
         ({"username": "a b"}, 422, "Must be 1 to 64 characters"),
         ({"username": "ada", "roles": "viewer"}, 409, "A user named ada already exists."),
+        ({"username": "Ada", "roles": "viewer"}, 409, "A user named ada already exists."),
         ({"username": "x", "roles": "king"}, 400, "Invalid request"),
     ],
 )
@@ -299,3 +300,16 @@ async def test_an_end_date_is_set_changed_and_removed(admin, log_in):
 
 async def test_list_does_not_explain_single_sign_on_while_it_is_off(admin: Visitor) -> None:
     assert "Single sign-on" not in await admin.text("/console/users")
+
+
+async def test_an_administrator_cannot_reset_their_own_password(stranger, store):
+    await store.run(create_account("Eve@example.com", password_hash=PASSWORD_HASH, roles=[Role.ADMIN], origin="api"))
+    await stranger.post("/console/login", username="Eve@example.com", password=PASSWORD)
+    before, path = await store.run(read_account("Eve@example.com")), "/console/users/eve@example.com"
+
+    page = await stranger.text(path)
+    answers = [await stranger.get(f"{path}/password"), await stranger.post(f"{path}/password")]
+
+    assert ("Change password" in page, "Reset password" in page) == (True, False)
+    assert [answer.headers["location"] for answer in answers] == ["/console/account/password"] * 2
+    assert await store.run(read_account("Eve@example.com")) == before

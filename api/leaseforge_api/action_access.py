@@ -30,13 +30,13 @@ class ActionDeclaration(Declaration):
 
 def performs(rule: ActionRule, *, status_code: int = 200, **opt: Any) -> ActionDeclaration:
     """Declares a route that runs an action. The middleware checks the permission and audits the request."""
-    audit = {AUDIT: rule.audit} if rule.is_audited else {}
+    audit = {AUDIT if rule.is_audited else REFUSAL_AUDIT: rule.audit}
     return {**confirms(rule, **audit, **{RULE: rule}, **opt), "status_code": status_code}
 
 
 def confirms(rule: ActionRule, /, **opt: Any) -> Declaration:
     """Declares the form or dialog of an action. It needs the same permission."""
-    opt |= {CHECKS_QUEUES: rule.scope is not Scope.GLOBAL, REFUSAL_AUDIT: rule.audit}
+    opt |= {CHECKS_QUEUES: rule.scope is not Scope.GLOBAL}
     return permission(*rule.permissions, **opt) if rule.permissions else any_identity(**opt)
 
 

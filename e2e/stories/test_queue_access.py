@@ -58,4 +58,4 @@ def test_an_operator_of_one_queue_does_not_see_the_others(
     expect(page.get_by_role("row", name="mailer")).to_contain_text(f"Queues: {queue}")
 
     admin.open("/audit?user=mila&result=refused")
-    expect(admin.page.locator(".audit li")).to_contain_text([other, other, "temporary password"])
+    expect(admin.page.locator(".audit li")).to_contain_text([other, other])

@@ -28,7 +28,7 @@ class Result(StrEnum):
     REFUSED = "refused"
     """Nothing was changed: missing permission, invalid input or a conflicting state."""
     FAILED = "failed"
-    """Internal error or Redis failure. Something may have been changed."""
+    """Internal error, or a failure of Redis or of an alert's destination. Something may have been changed."""
     UNKNOWN = "unknown"
 
 

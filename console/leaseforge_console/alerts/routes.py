@@ -16,6 +16,7 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_console import edits
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import TIME_ZONE
+from leaseforge_console.flash import Flash
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
@@ -81,7 +82,7 @@ async def update_alert(ctx: Ctx, alert_sender: NamedDependency[AlertSender], ale
 async def send_test_alert(ctx: Ctx, alert_sender: NamedDependency[AlertSender], alert: FromPath[str]) -> Response[Any]:
     """Sends a test message."""
     if error := await actions.send_test(ctx.action, alert_sender, alert):
-        return ctx.refuse(ALERTS, f"The test failed: {error}.")
+        return ctx.redirect(ALERTS, Flash("bad", f"The test failed: {error}."))
     return ctx.redirect(ALERTS, f"Sent a test message to {alert}.")
 
 

@@ -10,11 +10,14 @@ from litestar.response import Stream
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.core.queries.restorable import find_restorable
 from leaseforge.model.errors import BadInput
+from leaseforge_api.dependencies import UsersDep
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.accounts.users import Users
 from leaseforge_auth.audit.lines import FILE_NAME, MEDIA_TYPE, as_line
 from leaseforge_auth.audit.search import Found, export, search
-from leaseforge_console.audit.views import PAGE_SIZE, PARAMETERS, AuditQuery, audit_page
+from leaseforge_auth.errors import UserNotFound
+from leaseforge_console.audit.views import PAGE_SIZE, PARAMETERS, AuditQuery, AuditRow, audit_page
 from leaseforge_console.context import Ctx
 from leaseforge_console.forms import by_field
 from leaseforge_console.layout import PageInfo
@@ -22,7 +25,9 @@ from leaseforge_console.list_parameters import refuse_unknown
 
 
 @get("/audit", before_request=refuse_unknown(*PARAMETERS), **permission(Permission.AUDIT_READ, checks_queues=False))
-async def show_audit(ctx: Ctx, before: Annotated[int | None, QueryParameter(ge=1, le=2**53)] = None) -> Response[str]:
+async def show_audit(
+    ctx: Ctx, users: UsersDep, before: Annotated[int | None, QueryParameter(ge=1, le=2**53)] = None
+) -> Response[str]:
     """Lists matching actions, newest first."""
     query = AuditQuery(ctx.request.query_params)
     errors: dict[str, str] = {}
@@ -31,6 +36,7 @@ async def show_audit(ctx: Ctx, before: Annotated[int | None, QueryParameter(ge=1
     except BadInput as error:
         found, errors = Found((), 0, 0, None), by_field(error)
     page = audit_page(query, found, errors, is_first=before is None)
+    page = replace(page, rows=await _unlink_deleted_users(users, page.rows))
     if deletions := [row.deletion for row in page.rows if row.deletion]:
         queues = await ctx.store.run(list_queue_names())
         page = replace(page, restorable=await ctx.store.run(find_restorable(queues, deletions)))
@@ -47,6 +53,16 @@ async def export_audit(ctx: Ctx) -> Stream:
     rows = export(ctx.store, AuditQuery(ctx.request.query_params).export_filter())
     headers = {"Content-Disposition": f'attachment; filename="{FILE_NAME}"', "Cache-Control": "no-store"}
     return Stream((as_line(row) async for row in rows), media_type=MEDIA_TYPE, headers=headers)
+
+
+async def _unlink_deleted_users(users: Users, rows: list[AuditRow]) -> list[AuditRow]:
+    gone = set()
+    for path in {row.sentence.path for row in rows if row.sentence.path.startswith("/users/")}:
+        try:
+            await users.show(path.removeprefix("/users/"))
+        except UserNotFound:
+            gone.add(path)
+    return [replace(row, sentence=replace(row.sentence, path="")) if row.sentence.path in gone else row for row in rows]
 
 
 routes = [show_audit, export_audit]

@@ -90,4 +90,6 @@ async def send_test(context: ActionContext, sender: AlertSender, name: str) -> s
 
     await context.store.run(change_rule(name, tested))
     context.note(delivered=error is None)
+    if error is not None and context.audit:
+        context.audit.failed()
     return error

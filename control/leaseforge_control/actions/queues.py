@@ -103,7 +103,9 @@ async def purge_dead_jobs(
     idempotency_key: str | None = None,
 ) -> PurgeResult:
     """Deletes jobs that died before `before_ms` (default: now), of one queue or of all."""
-    context.authorize(ALL_QUEUES if queue is None else queue)
+    target = ALL_QUEUES if queue is None else queue
+    context.set_target(target)
+    context.authorize(target)
     infos = await context.store.run(list_queues()) if queue is None else [await context.store.run(get_queue(queue))]
     if idempotency_key:
         cutoff_ms = max((info.as_of_ms for info in infos), default=0) + 1

@@ -268,7 +268,7 @@ async def test_a_purge_takes_what_was_shown_and_nothing_that_died_later(
     assert (answer.status_code, answer.json()["removed"]) == (200, 2)
     assert [job["id"] for job in (await client.get("/api/dlq", headers=admin)).json()["items"]] == [later]
     [entry, *_] = (await client.get("/api/audit?action=dlq.purge", headers=admin)).json()["items"]
-    assert (entry["detail"]["removed"], entry["reason"]) == (2, "old")
+    assert (entry["target"], entry["detail"]["removed"], entry["reason"]) == ("*", 2, "old")
 
 
 async def test_a_purge_of_one_queue_leaves_the_others(client: Client, admin: dict[str, str], store: Store) -> None:
@@ -276,6 +276,7 @@ async def test_a_purge_of_one_queue_leaves_the_others(client: Client, admin: dic
         await kill_job(store, queue)
 
     assert (await client.post("/api/dlq/purge?queue=mail", headers=admin)).json()["removed"] == 2
+    assert len((await client.get("/api/audit?action=dlq.purge&target=mail", headers=admin)).json()["items"]) == 1
     assert (await client.post("/api/dlq/purge?queue=nowhere", headers=admin)).status_code == 404
     assert (await client.post("/api/dlq/purge", json={"frozen": {}}, headers=admin)).status_code == 400
     assert (await client.get("/api/dlq", headers=admin)).json()["total"] == 1

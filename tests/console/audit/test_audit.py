@@ -195,6 +195,16 @@ RUN = {"action": "delete", "total": 300, "done": 0, "run": 1, "q": "state:dead t
             "deleted 7 of 300 jobs matching -type:a",
             "/operations/5f",
         ),
+        (
+            {"action": "dlq.purge", "detail": {"queue": "mail", "removed": 2}},
+            "purged 2 dead jobs from mail",
+            "/queues/mail",
+        ),
+        (
+            {"action": "alert.test", "result": Result.FAILED, "detail": {"delivered": False}},
+            "tried to test alert rule mail. The message was not delivered",
+            "",
+        ),
         ({"action": "gadget.archive"}, "performed gadget.archive on mail", ""),
         ({"action": "logout.sso", "target": ""}, "signed out at the single sign-on provider", ""),
         ({"action": "dlq.export", "target": "", "detail": {"queue": "mail"}}, "exported dead jobs", ""),
@@ -265,3 +275,15 @@ async def test_entry_of_one_job_names_its_type_and_queue(admin: Visitor, store: 
     await admin.submit(f"/console/jobs/{job.id}/cancel")
 
     assert f"cancelled job {job.id[:8]}… of send_email in mail" in await admin.text("/console/audit?q=send_email")
+
+
+async def test_only_existing_users_are_links(admin: Visitor) -> None:
+    await admin.get("/console/users")
+    for name in ("cleo", "dora"):
+        await admin.post("/console/new-user", username=name, roles="viewer")
+    await admin.post("/console/users/cleo/delete", typed="cleo")
+
+    page = (await admin.get("/console/audit")).text
+
+    assert "deleted user cleo" in words(page)
+    assert ("/console/users/cleo" in page, "/console/users/dora" in page) == (False, True)

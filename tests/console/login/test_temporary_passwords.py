@@ -46,7 +46,8 @@ async def test_a_generated_password_admits_nobody_until_it_is_replaced(admin, st
     assert [(await log_in_to_api(stranger, password)).status_code for password in (temporary, NEW)] == [401, 200]
     assert "The temporary password no longer works" in words((await stranger.post(FORM, fields)).text)
     log = await admin.text("/console/audit")
-    assert log.count("dora tried to sign in and was refused: temporary password") == 2
+    assert log.count("dora tried to sign in and was refused: temporary password") == 1  # over the API
+    assert log.count("dora entered their temporary password") == 1
     assert "dora signed in with a new password" in log
 
 

@@ -244,10 +244,9 @@ async def test_an_action_is_audited_and_refuses_callers_who_are_limited_to_other
         assert "x-audit-id" not in answer.headers
         return
     outcome = await audit_entry(store, answer)
-    # The furnished alert rule has no destination, so the console reports its test as failed.
-    is_failed_alert = is_form and row.audit == "alert.test"
     assert (outcome.action, outcome.user) == (row.audit, "root")
-    assert outcome.result is (Result.REFUSED if is_failed_alert else Result.OK)
+    # The furnished alert rule has no destination.
+    assert outcome.result is (Result.FAILED if row.audit == "alert.test" else Result.OK)
     if row.audit.startswith("bulk."):
         await settled(redis_url)
 

@@ -359,7 +359,7 @@ async def test_a_dialog_for_all_queues_says_why_it_does_not_open(root, subjects,
                 if route.template in DIALOGS_FOR_ANY_QUEUE:
                     assert answer.status_code == 200
                 else:
-                    await check_refusal(store, answer, "ready" if "ready" in path else "*")
+                    await check_refusal(store, answer, "ready" if "ready" in path else "*", "queue.read")
 
 
 async def test_pages_offer_only_links_and_forms_that_the_user_may_use(root, redis_url):

@@ -24,6 +24,7 @@ from leaseforge_console.metrics.views import MetricsData, MetricsQuery
 from leaseforge_console.tables import TableQuery
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.reads.limited_store import whole_store
 
 
 async def _read_query(
@@ -39,7 +40,7 @@ async def _load(store: Store, snapshot: Snapshot, cache: TimedCache, query: Metr
     if query.queue and all(queue.name != query.queue for queue in snapshot.queues):
         raise QueueNotFound(query.queue)
 
-    age_s = await store.run(find_data_age(query.queue or None))
+    age_s = await whole_store(store).run(find_data_age(query.queue or None))
     # A fifth more than the age, because the first bucket starts earlier. Whole minutes, so that the cache applies.
     seconds = query.seconds if age_s is None else min((age_s // 50 + 1) * 60, query.seconds)
 

@@ -1,7 +1,7 @@
 """Redis as a limited caller sees it: the other queues do not exist.
 
-Each read of all queues starts with the list of their names, so a shorter list narrows all of them. Workers, incidents
-and bulk operations are stored outside the queues, and each has a rule here.
+Each read of all queues starts with the list of their names, so a shorter list narrows all of them. Workers, incidents,
+bulk operations and the totals of statistics are stored outside the queues, and each has a rule here.
 """
 
 from collections.abc import Callable, Sequence
@@ -11,6 +11,7 @@ from typing import Any
 
 from msgspec import structs
 
+from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.features.bulk.fields import operation_from
 from leaseforge.features.bulk.model import BulkRequest
 from leaseforge.features.workers.model import WorkerInfo
@@ -24,6 +25,7 @@ from leaseforge_auth.access.queues import ALL_QUEUES, Queues, covers
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_control.incidents.model import Incident, IncidentRecord
 from leaseforge_control.incidents.store import MAX_CLOSED
+from leaseforge_control.reads.limited_totals import add_up, reads_totals
 from leaseforge_control.records import decode_record
 
 type _Patterns = tuple[str, ...]
@@ -100,9 +102,8 @@ def _limit_plan[T](queues: _Patterns, plan: Plan[T]) -> Plan[T]:
     try:
         item = next(plan)
         while True:
-            limited = _limit_item(queues, item)
             try:
-                reply = yield limited
+                reply = yield from _run_item(queues, item)
             except LeaseforgeError as error:
                 item = plan.throw(error)
             else:
@@ -112,15 +113,22 @@ def _limit_plan[T](queues: _Patterns, plan: Plan[T]) -> Plan[T]:
         return result
 
 
-def _limit_item(queues: _Patterns, item: PlanItem) -> PlanItem:
+def _run_item(queues: _Patterns, item: PlanItem) -> Plan[Any]:
     match item:
+        case Call() if reads_totals(item):
+            return (yield from add_up(item, (yield from _limit_plan(queues, list_queue_names()))))
         case Call():
-            return _limit_call(queues, item)
+            return (yield _limit_call(queues, item))
+        case Pipeline(calls) if any(map(reads_totals, calls)):
+            replies = []
+            for call in calls:
+                replies.append((yield from _run_item(queues, call)))  # noqa: PERF401 -- a comprehension cannot yield
+            return replies
         case Pipeline(calls):
-            return Pipeline([_limit_call(queues, call) for call in calls])
+            return (yield Pipeline([_limit_call(queues, call) for call in calls]))
         case Watch(call_for=call_for):
-            return replace(item, call_for=lambda subscriber: _limit_call(queues, call_for(subscriber)))
-    return item
+            return (yield replace(item, call_for=lambda subscriber: _limit_call(queues, call_for(subscriber))))
+    return (yield item)
 
 
 def _limit_call(queues: _Patterns, call: Call[Any]) -> Call[Any]:

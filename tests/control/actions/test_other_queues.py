@@ -18,9 +18,11 @@ from leaseforge.features.bulk.actions import create_operation
 from leaseforge.features.bulk.model import BulkAction, BulkRequest
 from leaseforge.features.schedules.actions import save_schedule
 from leaseforge.features.search.find import find_jobs
+from leaseforge.features.statistics.history import WEEK_S
 from leaseforge.features.workers.crashes import record_crash
 from leaseforge.features.workers.model import RecentAttempts, ReportedJob, TypeAttempts
 from leaseforge.features.workers.registration import register_worker
+from leaseforge.model.keys import SYSTEM
 from leaseforge.model.query import parse_query
 from leaseforge.model.schedule import Schedule
 from leaseforge.model.steps import Child, StepKind, Wait
@@ -31,7 +33,7 @@ from leaseforge_auth.access.route_access import CHECKS_QUEUES, PUBLIC
 from leaseforge_auth.accounts.saved_views import save_view
 from leaseforge_auth.accounts.store import change_account, create_account, read_account
 from leaseforge_control.incidents.store import list_open, sync_incidents
-from tests.api.support import claim_next, kill_job, settle, worker_report
+from tests.api.support import kill_job, worker_report
 from tests.api.test_routes import ROUTES
 from tests.console.browsing import words
 from tests.console.conftest import PASSWORD, PASSWORD_HASH
@@ -39,8 +41,10 @@ from tests.console.furnished import Texts, furnish, read, walk
 from tests.console.test_stream import Stream
 from tests.console.test_twice import Installation, browser
 from tests.control.actions.limited import check_refusal, create_token, limit_root
+from tests.support.history import plant_runs
 from tests.support.invalid_data import store_unchecked_job
 from tests.support.live_queue import LiveQueue
+from tests.support.raw_client import raw_client
 from tests.support.steps import child_of, save, start
 
 pytestmark = pytest.mark.slow
@@ -58,11 +62,12 @@ TEXTS = Texts(
 
 SHOW_JOBS = """
     /api/approvals /api/bulk /api/delayed /api/dlq /api/dlq/groups /api/events /api/incidents /api/jobs /api/leases
-    /api/jobs/{job_id} /api/jobs/{job_id}/log /api/jobs/{job_id}/steps /api/metrics/types /api/queues /api/schedules
-    /api/queues/{name}/held-keys /api/system/health /api/workers /dlq /jobs/{job_id}
+    /api/jobs/{job_id} /api/jobs/{job_id}/log /api/jobs/{job_id}/steps /api/metrics/trends /api/metrics/types
+    /api/queues /api/queues/{name}/held-keys /api/schedules /api/system/health /api/workers /dlq /jobs/{job_id}
     /console /console/delayed /console/export/jobs.csv /console/export/jobs.jsonl /console/failed /console/incidents
-    /console/jobs /console/jobs/suggestions /console/jobs/{job_id} /console/leases /console/metrics /console/operations
-    /console/queues/{queue} /console/schedules /console/search/options /console/waits /console/workers/{worker_id}
+    /console/jobs /console/jobs/suggestions /console/jobs/{job_id} /console/leases /console/metrics
+    /console/metrics/types.csv /console/operations /console/queues/{queue} /console/schedules /console/search/options
+    /console/waits /console/workers/{worker_id}
 """
 """These routes must show the marker to an unlimited caller. Otherwise its absence would prove nothing."""
 
@@ -102,8 +107,11 @@ async def subjects(store, app, redis_url):
     await store.run(pause_queue("ready", key=SECRET, reason=SECRET))
     await store.run(save_schedule(SECRET, new_job(SECRET, queue="ready"), Schedule(cron="0 3 29 2 *")))
     await store.run(enqueue_job(new_job("echo", queue="mail")))
-    await store.run(store_unchecked_job(queue="timed", type=SECRET))
-    await settle(store, await claim_next(store, "timed"), Outcome.COMPLETE, run_ms=5)
+    with raw_client(redis_url) as raw:
+        for ago_s in (0, WEEK_S):
+            for queue, job_type, jobs in (("completed", SECRET, 40), ("mail", "echo", 2)):
+                for place in (queue, SYSTEM):
+                    plant_runs(raw, job_type, 10, ago_s=ago_s, jobs=jobs, queue=place)
     await add_shared_workers(store)
     query = parse_query(f"queue:ready order:{SECRET}")
     await store.run(create_operation("op", BulkRequest(BulkAction.CANCEL, query, "dora")))
@@ -297,6 +305,8 @@ async def test_lists_and_their_totals_have_the_callers_own_subjects(root, store)
     assert {name: (await get(f"/api/{name}"))["total"] for name in totals} == totals
     assert (await get("/api/incidents?state=closed"))["total"] == 0
     assert (await get("/api/system/stats"))["dead"] == 1
+    assert (await get("/api/metrics/history"))["total"]["completed"] == 2
+    assert sum(point["completed"] for point in (await get("/api/metrics/throughput?step=300"))["points"]) == 2
     first = await get("/api/bulk?limit=1")
     second = await get(f"/api/bulk?limit=1&cursor={first['next']}")
     assert ({first["items"][0]["id"], second["items"][0]["id"]}, second["next"]) == ({"first", "second"}, None)

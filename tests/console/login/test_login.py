@@ -130,7 +130,7 @@ async def test_the_front_door_leads_to_the_console(stranger: Visitor) -> None:
 async def test_a_role_that_may_see_nothing_gets_an_explanation(visit: Visit, store: Store) -> None:
     visitor: Visitor = await visit(Role.PRODUCER)
 
-    answer = await visitor.get("/console")
+    answer = await visitor.get("/console/queues")
 
     assert answer.status_code == 403
     assert "You don't have permission to do this" in words(answer.text)

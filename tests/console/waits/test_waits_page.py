@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.queries.steps import get_step
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job, requeue_job
 from leaseforge.core.transitions.steps import decide_step
 from leaseforge.core.transitions.worker import Outcome
@@ -206,7 +206,7 @@ async def test_a_limited_account_sees_and_answers_only_the_waits_of_its_queue(ad
     await admin.post("/console/waits/skip", wait=selection(own + others))
 
     assert ("ours" in page, "theirs" in page) == (True, False)
-    assert [(await store.run(get_job(job_id))).state for job_id in own + others] == ["ready", "scheduled"]
+    assert [(await store.run(get_step(job_id, 1))).is_skipped for job_id in own + others] == [True, False]
 
 
 async def test_a_viewer_gets_no_dialog(viewer):

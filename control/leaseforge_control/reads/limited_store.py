@@ -75,13 +75,15 @@ def limit_worker(queues: Queues, worker: WorkerInfo) -> WorkerInfo:
     own = tuple(name for name in worker.queues if name == ALL_QUEUES or covers(queues, name))
     # The log of a crash may quote any of its jobs.
     has_only_own = all(covers(queues, name) for name in worker.queues or [ALL_QUEUES])
+    abandoned = tuple(job for job in worker.abandoned if covers(queues, job.queue))
     attempts = worker.attempts
     return structs.replace(
         worker,
         queues=own,
         types=worker.types if own or worker.has_all_queues else (),
         running=tuple(job for job in worker.running if covers(queues, job.queue)),
-        abandoned=tuple(job for job in worker.abandoned if covers(queues, job.queue)),
+        abandoned=abandoned,
+        abandoned_count=len(abandoned),
         last_log=worker.last_log if has_only_own else "",
         attempts=attempts
         and structs.replace(attempts, types=tuple(each for each in attempts.types if covers(queues, each.queue))),

@@ -19,6 +19,7 @@ from leaseforge_api.jobs import waiting
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import serving
 from tests.api.support import claim_next, settle
+from tests.control.actions.limited import create_token
 from tests.support import eventually, eventually_sync
 from tests.support.leaseforge_processes import start_api_server
 from tests.support.raw_client import raw_client
@@ -185,3 +186,19 @@ def test_wait_ends_with_its_connection_and_with_the_server(processes, redis_url)
             server.process.signal(signal.SIGTERM)
 
             assert (request.result().status_code, request.result().json()["status"]) == (201, "ready")
+
+
+async def test_a_limited_caller_does_not_follow_a_job_to_another_queue(client, admin, store, redis_client):
+    await client.patch("/api/queues/billing", json={"max_running": 1}, headers=admin)
+    request, _ = await start_waiting(client, await create_token(store, ["default"]), redis_client, "GET")
+    move = {"action": "move", "q": "queue:default", "to_queue": "billing"}
+    path = (await client.post("/api/bulk", json=move, headers=admin)).headers["location"]
+
+    async def has_started():
+        return (await client.post(f"{path}/run", headers=admin)).is_success
+
+    await eventually(has_started)
+    await eventually(lambda: redis_client.zcard("lf:{billing}:ready"))
+    await settle(store, await claim_next(store, "billing"), Outcome.COMPLETE)
+
+    assert (await request).status_code == 404

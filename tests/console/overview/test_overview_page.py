@@ -113,7 +113,7 @@ def test_unknown_type_links_to_its_jobs() -> None:
     assert incident.action.path == "/jobs?q=queue%3Amail+type%3Aresize+state%3Aready+state%3Aheld"
 
 
-def test_one_list_has_each_problem_once_and_the_users_queues_first():
+def test_one_list_has_each_problem_once_and_trouble_first():
     forgotten = PausedKey("acme", 9, None, "ada", sample.ago(2 * 86_400))
     snapshot = sample.snapshot(
         sample.queue("billing", ready=5, oldest_s=90),
@@ -127,24 +127,24 @@ def test_one_list_has_each_problem_once_and_the_users_queues_first():
         sample.queue("pdf", ready=5, oldest_s=30),
     )
     snapshot = replace(snapshot, incidents=rules.find_incidents(snapshot, Signals()))
-    identity = Mock(can=lambda _: True, has_queue=lambda queue: queue.startswith("mail"))
+    identity = Mock(can=lambda _: True)
 
     items = attention.list_items(snapshot, {"billing": 39, "mail": 1}, identity)
 
-    assert [(item.incident.title, item.is_own) for item in items] == [
-        ("No worker runs mail.bulk", True),
-        ("A key is still paused in mail.news", True),
-        ("mail is paused", True),
-        ("bolt is paused in mail.news", True),
-        ("1 job waits for approval in mail", True),
-        ("No worker runs billing", False),
-        ("Jobs wait in pdf", False),
-        ("39 jobs wait for approval in billing", False),
+    assert [item.incident.title for item in items] == [
+        "No worker runs billing",
+        "No worker runs mail.bulk",
+        "A key is still paused in mail.news",
+        "Jobs wait in pdf",
+        "mail is paused",
+        "bolt is paused in mail.news",
+        "39 jobs wait for approval in billing",
+        "1 job waits for approval in mail",
     ]
     assert [incident.queue for incident in visible_incidents(snapshot, identity)] == [
+        "billing",
         "mail.bulk",
         "mail.news",
-        "billing",
     ]
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.live.snapshot_cache import read_snapshot
@@ -63,3 +64,16 @@ async def test_the_parent_still_covers_its_child_when_their_dead_jobs_are_counte
     incidents = (await monitor.check(await read_snapshot(store))).incidents
 
     assert [each.subject for each in incidents if each.kind == "type_failing"] == ["order"]
+
+
+async def test_the_incident_names_only_the_queue_of_children_in_another_queue(store, queue, redis_url):
+    parent = start(queue, type="order")
+    start_children(queue, parent, ["billing"])
+    queue.run(forward_follow_ups(queue.name))
+    with LiveQueue(redis_url, "billing") as billing:
+        kill(billing, "child")
+        billing.run(forward_follow_ups("billing"))
+    queue.make_due(parent.id)
+    kill(queue, "order", permanent="step_failed")
+
+    assert "It comes from child jobs (in billing)." in (await find_causes(store))["order"]

@@ -189,8 +189,8 @@ async def test_batch_stalls_an_hour_after_its_last_change(store, redis_client, i
 
     assert await find(store, after_s=3500) == []
     [incident] = await find(store, after_s=3601)
-    assert (incident.key, incident.action.path) == (f"batch_stalled:default:{then.id}", f"/jobs/{member.id}")
-    assert incident.cause.endswith(f"echo {member.id[:8]}, {doing} in mail.")
+    assert (incident.key, incident.action.path) == (f"batch_stalled:default:{then.id}", f"/jobs/{then.id}")
+    assert incident.cause.endswith(f", job {member.id[:8]}, {doing} in mail.")  # no type of another queue
 
     redis_client.hincrby(queue_key("default", f"batch:default/{then.id}"), "rev", 600 * 10**6)
     assert await find(store, after_s=3601) == []

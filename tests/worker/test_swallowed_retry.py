@@ -174,6 +174,13 @@ async def swallows_a_group():
         time.time()
 
 
+def swallows_below_a_handler_of_groups():
+    try:
+        suppresses_retry()
+    except* Retry:
+        time.time()
+
+
 def wraps_a_retry_and_ignores_that():
     def call():
         try:
@@ -224,6 +231,7 @@ def forgets_raise_under_except():
         (gathers_the_retry_of_a_thread, "stayed in a future"),
         (gathers_a_direct_call, "stayed in a future"),
         (swallows_a_group, "`except Retry: raise`"),
+        (swallows_below_a_handler_of_groups, "`except Retry: raise`"),
         (wraps_a_retry_and_ignores_that, "`except Retry: raise`"),
         (handles_all_but_the_first, "`except Retry: raise`"),
         (forgets_raise, "`raise Retry(...)`"),

@@ -53,9 +53,11 @@ class RetryPath:
 
     def is_lost(self) -> bool:
         """True if the `Retry` was raised, and has reached neither the worker nor an `except Retry` or the like."""
-        if self._retry.__traceback__ is None or self._is_handled_in_group:
+        if self._retry.__traceback__ is None:
             return False
         frame = self._retry.__traceback__.tb_frame
+        if self._is_handled_in_group and not _next_operations(frame)[0].startswith("RETURN"):
+            return False
         if any(frame is outermost and self._has_ended(task) for task, outermost in list(self.tasks.items())):
             return True  # it stays in the asyncio task, whatever the last function has done with it
         package = str(frame.f_globals.get("__name__")).partition(".")[0]

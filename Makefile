@@ -121,7 +121,7 @@ matrix-cluster: browser programs ## the functional tests and the main browser st
 
 matrix-soak: export LEASEFORGE_TEST_SERVER = embedded
 matrix-soak: browser programs ## on the embedded server: long runs, further seeds and sizes, the tests of the benchmarks
-	@.ci/ensure caddy
+	@.ci/ensure caddy mariadb
 	$(BIN)/pytest -m soak $(call parallel,$(PROCESSES)) $(addprefix --ignore ,$(IMAGE_TESTS) $(POD_TESTS))
 
 matrix-images: programs ## build the images and run them with Compose (installs Podman)

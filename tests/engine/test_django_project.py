@@ -30,6 +30,12 @@ with transaction.atomic():
     (child := multiprocessing.get_context("fork").Process(target=lambda: print(ship.enqueue().id))).start()
     child.join()
 """
+ORDER = """
+from django.db import transaction
+from shop.tasks import own_def
+for _ in range(2):
+    transaction.atomic(own_def.enqueue)()
+"""
 ROOT_HANDLER = {
     "version": 1,
     "disable_existing_loggers": False,
@@ -136,7 +142,7 @@ def test_worker_without_the_app_runs_djangos_tasks(manage, processes, client, re
 def test_projects_tests_see_their_rows_and_enqueue_on_commit(manage):
     tests = manage("test", *CHECKS)
 
-    assert_passes(tests, 110)
+    assert_passes(tests, 112)
 
 
 def test_jobs_wait_for_the_commit_without_the_app(manage):
@@ -144,7 +150,7 @@ def test_jobs_wait_for_the_commit_without_the_app(manage):
 
     tests = manage("test", "shop.commit_checks", "-k", "outermost_block", "-k", "rollback", INSTALLED_APPS=apps)
 
-    assert_passes(tests, 6)
+    assert_passes(tests, 8)
 
 
 def test_first_job_of_a_program_is_stored_by_a_fork_inside_a_transaction(processes, redis_url, client):
@@ -157,7 +163,26 @@ def test_first_job_of_a_program_is_stored_by_a_fork_inside_a_transaction(process
 def test_the_same_tests_pass_on_postgres(manage, database):
     tests = manage("test", *CHECKS, DATABASES={"default": database, "reports": REPORTS})
 
-    assert_passes(tests, 110)  # an open connection would keep the test database
+    assert_passes(tests, 112)  # an open connection would keep the test database
+
+
+def test_role_that_may_not_create_tables_keeps_its_orders_and_uses_the_table_after_migrate(
+    manage, client, admin, database, postgres
+):
+    role, order = database["NAME"], ["shell", "-c", ORDER]
+    admin.execute(f"CREATE ROLE {role} LOGIN")
+    as_role = {"default": database | {"USER": role, "OPTIONS": {"server_side_binding": True}}}
+
+    before = manage(*order, DATABASES=as_role)
+    assert before.wait(within_s=60) == 0, before.output()
+    assert manage("migrate", "contenttypes", DATABASES={"default": database}).wait(within_s=60) == 0
+    with psycopg.connect(postgres.dsn(role)) as owner:
+        owner.execute(f"GRANT SELECT, INSERT, DELETE ON leaseforge_pending_jobs TO {role}")
+    after = manage(*order, DATABASES=as_role)
+
+    assert after.wait(within_s=60) == 0, after.output()
+    assert [each.output().count("run `manage.py migrate`") for each in (before, after)] == [1, 0]
+    assert len(list(client.jobs())) == 4
 
 
 def test_idle_worker_holds_no_connection(manage, client, admin, database):

@@ -16,7 +16,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scop
 
 import leaseforge
 from leaseforge.client import eager_mode
-from leaseforge.sqlalchemy import enqueue_on_commit
+from leaseforge.sqlalchemy import create_jobs_table, enqueue_on_commit, relay_from
 from tests.support import eventually, free_port
 
 
@@ -144,14 +144,71 @@ def test_hook_can_enqueue_during_a_flush(has_savepoint, session, place):
     assert (enqueued(), stored(session)) == ([2], [1, 2])
 
 
-def test_commit_stays_and_session_works_while_redis_is_down(session, place):
+def test_job_from_an_outage_is_sent_by_a_later_commit_with_the_corrected_address(session, place, redis_url, caplog):
     leaseforge.configure(url=f"redis://127.0.0.1:{free_port()}", timeout=0.1)
     place(1)
+    session.commit()
+    session.execute(text("UPDATE leaseforge_pending_jobs SET created_at = created_at - 60"))
+    leaseforge.configure(url=redis_url)
 
-    with pytest.raises(leaseforge.StoreUnavailable, match="The database transaction is committed"):
+    place(2)
+    session.commit()
+
+    assert enqueued() == stored(session) == [1, 2]
+    assert "1 committed job(s) wait in the table leaseforge_pending_jobs" in caplog.text
+
+
+def test_job_by_name_that_lacks_its_key_is_refused_before_the_commit(session, redis_url):
+    @leaseforge.task(name="keyed", ordered=True, key=lambda order: order.upper())
+    def keyed(order: str) -> None: ...
+
+    leaseforge.Worker([keyed]).run_until_idle()
+    session.add(Row(number=1))
+    enqueue_on_commit(session, leaseforge.named_job("keyed", {"order": "a"}))
+
+    with pytest.raises(leaseforge.BadInput, match="key"):
+        session.commit()
+    session.rollback()
+
+    assert enqueued() == stored(session) == []
+
+
+def test_conflict_is_raised_after_the_other_jobs_are_stored(session):
+    for number in (1, 2):
+        enqueue_on_commit(session, charge.using(idempotency_key="once").job(number))
+    enqueue_on_commit(session, charge.job(3))
+
+    with pytest.raises(leaseforge.IdempotencyConflict, match="The database transaction is committed"):
         session.commit()
 
-    assert stored(session) == [1]
+    assert (enqueued(), session.scalar(text("SELECT count(*) FROM leaseforge_pending_jobs"))) == ([1, 3], 0)
+
+
+@pytest.mark.parametrize("write", ["orm", "text"])
+def test_row_goes_to_the_database_with_the_writes(session, write):
+    leaseforge.configure(url=f"redis://127.0.0.1:{free_port()}", timeout=0)
+    other = create_engine("sqlite://")
+    with Session(other, binds={Row: session.bind}) as both, both.begin():
+        both.execute(text("SELECT 1"))
+        enqueue_on_commit(both, charge.job(1))
+        if write == "orm":
+            both.add(Row(number=1))
+        else:
+            both.execute(text("INSERT INTO orders VALUES (1, 'ada')"), bind_arguments={"mapper": Row})
+    other.dispose()
+
+    assert session.scalar(text("SELECT count(*) FROM leaseforge_pending_jobs")) == 1
+
+
+def test_listener_before_the_commit_still_sees_the_new_objects(session):
+    seen = []
+    event.listen(session, "before_commit", lambda _: seen.extend(type(each) for each in session.new))
+    session.add(Row(number=1))
+    enqueue_on_commit(session, charge.job(1))
+
+    session.commit()
+
+    assert (seen, enqueued()) == ([Row], [1])
 
 
 def test_failed_commit_enqueues_nothing(session, place):
@@ -191,6 +248,10 @@ def test_wrong_arguments_are_refused_before_the_commit(session):
         enqueue_on_commit(session, charge)
     with pytest.raises(leaseforge.BadInput, match="session: must be a Session or an AsyncSession, not Engine"):
         enqueue_on_commit(session.bind, charge.job(1))
+    with pytest.raises(leaseforge.BadInput, match="engine: must be an Engine or an AsyncEngine, not Session"):
+        relay_from(session)
+    with pytest.raises(leaseforge.BadInput, match="connection: must be a Connection, not Engine"):
+        create_jobs_table(session.bind)
 
 
 @pytest.mark.usefixtures("_eager")

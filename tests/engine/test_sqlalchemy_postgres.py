@@ -115,7 +115,7 @@ async def test_caught_error_with_autocommit_keeps_the_jobs(run):
     assert await run(work) == ([1], [1])
 
 
-async def test_jobs_are_stored_if_another_database_of_the_session_commits(run):
+async def test_jobs_follow_the_database_with_the_writes_although_another_one_commits(run):
     def work(session):
         other = create_engine("sqlite://")
         session.execute(text("CREATE TABLE notes (note TEXT)"), bind_arguments={"bind": other})
@@ -124,7 +124,7 @@ async def test_jobs_are_stored_if_another_database_of_the_session_commits(run):
         session.commit()
         other.dispose()
 
-    assert await run(work) == ([], [1])
+    assert await run(work) == ([], [])
 
 
 async def test_commit_on_a_lost_connection_raises_and_stores_no_job(run, postgres):
@@ -174,6 +174,18 @@ async def test_lost_connection_with_autocommit_keeps_the_jobs(run, postgres):
         session.bind.dispose()
 
     assert await run(work) == ([1], [1])
+
+
+async def test_commit_of_many_jobs_leaves_no_row_and_no_autocommit(run):
+    def work(session):
+        for number in range(150):
+            place(session, number)
+        session.commit()
+        insert(session, -1)
+        session.rollback()
+        assert session.scalar(text("SELECT count(*) FROM leaseforge_pending_jobs")) == 0
+
+    assert await run(work) == (list(range(150)), list(range(150)))
 
 
 @pytest.mark.parametrize("run", ["asyncpg"], indirect=True)

@@ -13,7 +13,7 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
-from leaseforge import AsyncSteps, Client, Steps, Worker, named_job, task
+from leaseforge import AsyncSteps, Client, Steps, Worker, task
 from leaseforge.sqlalchemy import enqueue_on_commit
 from leaseforge.tasks.step_writes import _is_write
 from leaseforge.testing import run_task
@@ -73,14 +73,14 @@ WRITES = {
     "statement": lambda session, row: session.execute(INSERT),
     "text": lambda session, row: session.execute(text(f"/* all */ update {Row.__tablename__} set note = 'x'")),
     "driver": lambda session, row: session.connection().exec_driver_sql(f"DELETE FROM {Row.__tablename__}"),
-    "job": lambda session, row: enqueue_on_commit(session, named_job("mail")),
+    "job": lambda session, row: enqueue_on_commit(session, task(name="mail")(lambda: None).job()),
 }
 
 
 @pytest.mark.parametrize("write", WRITES)
 @pytest.mark.parametrize("commits", [False, True])
 def test_step_of_a_session_is_stored_only_after_its_commit(engine, write, commits, monkeypatch):
-    monkeypatch.setattr("leaseforge.sqlalchemy.default_client", lambda: type("Client", (), {"enqueue_many": list}))
+    monkeypatch.setattr("leaseforge.transactions.sqlalchemy_sessions._store_jobs", lambda *_: None)
 
     def save(session, row):
         WRITES[write](session, row)

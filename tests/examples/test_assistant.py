@@ -111,7 +111,7 @@ def assistant(running):
 def test_guide_prints_the_file_of_the_example(name):
     printed = re.sub(r'\A""".*"""\n\n', f"# {name}\n", (EXAMPLE / name).read_text("utf-8"))
 
-    assert printed in sources("guides/apis.md", "python") + sources("guides/frameworks.md", "python")
+    assert printed in sources("guides/apis.md", "python")
 
 
 def test_more_429s_than_attempts_kill_no_job(assistant):

@@ -10,6 +10,7 @@ import pytest
 from leaseforge import Client
 from tests.support import free_port
 from tests.support.docs import ROOT, save_file, sources
+from tests.support.leaseforge_processes import LEASEFORGE
 
 MORE_ROUTES = """
 
@@ -42,7 +43,7 @@ def database(postgres):
     with psycopg.connect(postgres.dsn(), autocommit=True) as connection:
         connection.execute("CREATE TABLE orders (number integer PRIMARY KEY, customer text)")
         yield connection
-        connection.execute("DROP TABLE orders")
+        connection.execute("DROP TABLE orders, leaseforge_pending_jobs")
 
 
 @pytest.fixture
@@ -52,7 +53,7 @@ def serve(project, postgres, processes):
         env = {"LEASEFORGE_REDIS_URL": redis_url, "DATABASE_URL": postgres.dsn().replace(":", "+asyncpg:", 1)}
         server = processes([sys.executable, "-m", "uvicorn", "checkout:app", "--port", str(port)], cwd=project, env=env)
         server.wait_for_output(f"127.0.0.1:{port}")
-        return server, lambda path, body: httpx.post(f"http://127.0.0.1:{port}{path}", json=body, timeout=30)
+        return lambda path, body: httpx.post(f"http://127.0.0.1:{port}{path}", json=body, timeout=30), env
 
     return serve
 
@@ -66,7 +67,7 @@ def rows(database):
 
 
 def test_each_committed_order_has_one_job(serve, database, redis_url):
-    _, post = serve(redis_url)
+    post, _ = serve(redis_url)
 
     responses = [
         post("/orders", order(1)),
@@ -81,13 +82,15 @@ def test_each_committed_order_has_one_job(serve, database, redis_url):
     assert charged == rows(database) == [1, 3, 4]
 
 
-def test_order_stays_while_redis_is_down(serve, database):
-    server, post = serve(f"redis://127.0.0.1:{free_port()}")
+def test_worker_runs_the_job_of_an_order_from_an_outage_of_redis(serve, database, project, processes, redis_url):
+    post, env = serve(f"redis://127.0.0.1:{free_port()}")
 
-    assert post("/orders", order(1)).status_code == 500
+    assert post("/orders", order(1)).status_code == 202
+    database.execute("UPDATE leaseforge_pending_jobs SET created_at = created_at - 60")
+    env |= {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
 
+    processes([*LEASEFORGE, "worker", "checkout"], cwd=project, env=env).wait_for_output("charging ada for order 1")
     assert rows(database) == [1]
-    server.wait_for_output("The database transaction is committed, but its jobs may not be stored.")
 
 
 @pytest.mark.slow

@@ -4,10 +4,12 @@ from typing import Any
 
 from django.apps import AppConfig
 from django.core.signals import setting_changed
+from django.db.models.signals import post_migrate
 
 from leaseforge.client import default, eager_mode
 from leaseforge.client.django_aliases import default_options
 from leaseforge.common.config import EagerMode
+from leaseforge.transactions.django_table import create_table
 
 
 class LeaseforgeConfig(AppConfig):
@@ -20,9 +22,10 @@ class LeaseforgeConfig(AppConfig):
     _copies_variables: bool | None = None
 
     def ready(self) -> None:
-        """Applies the settings."""
+        """Applies the settings, and lets `migrate` create the table of pending jobs."""
         self._apply("TASKS")
         setting_changed.connect(self._apply)
+        post_migrate.connect(create_table)
 
     def _apply(self, setting: str, **_: Any) -> None:
         if setting != "TASKS":

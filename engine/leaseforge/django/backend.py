@@ -15,8 +15,6 @@ from django.utils.module_loading import autodiscover_modules
 
 from leaseforge.client import Client, eager_mode
 from leaseforge.client.django_aliases import check_options
-from leaseforge.client.django_transactions import find_transaction
-from leaseforge.client.pending_jobs import PendingJob, check_order
 from leaseforge.common.times import from_unix_ms
 from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times
 from leaseforge.django.adapter import adapt, new_result, task_job
@@ -25,6 +23,8 @@ from leaseforge.django.results import DjangoTask, JobResult, Payload, to_django_
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import JobRef, NewJob
 from leaseforge.tasks.codec import EMPTY_PAYLOADS
+from leaseforge.transactions.django_transactions import find_transaction
+from leaseforge.transactions.pending_jobs import PendingJob, check_order
 
 
 class TaskWithJobs(DjangoTask):

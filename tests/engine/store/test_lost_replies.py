@@ -7,7 +7,7 @@ import pytest
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.queues import get_queue, list_queue_names
 from leaseforge.core.transitions.batch_reports import report_batches
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs, preview_enqueue, update_commits_call
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs, preview_enqueue, read_receipts
 from leaseforge.core.transitions.job_actions import delete_job, retry_job
 from leaseforge.core.transitions.mark_error_known import mark_error_known
 from leaseforge.core.transitions.queue_actions import pause_queue, purge_queue, resume_queue
@@ -56,12 +56,14 @@ async def preview(door: AnyStore, live_queue: LiveQueue) -> None:
     assert (answer.answer, live_queue.ready()) == (ResultCode.CREATED, [])
 
 
-async def update_commits(door: AnyStore, live_queue: LiveQueue) -> None:
-    await door.run(update_commits_call(live_queue.name, ("first", {1: 2}), "", keep_ms=60_000))
+async def receipt(door: AnyStore, live_queue: LiveQueue) -> None:
+    job = new_job("work", queue=live_queue.name)
+    job.receipt = "first"
 
-    [entry] = await door.run(update_commits_call(live_queue.name, ("second", {1: 3}), "first", keep_ms=60_000))
+    stored = await door.run(enqueue_job(job))
+    answers = await door.run(read_receipts([job]))
 
-    assert (entry.job_id, entry.requests) == ("second", {1: 3})
+    assert (stored.answer, answers["first"].enqueued, live_queue.ready()) == (ResultCode.CREATED, stored, [job.id])
 
 
 async def enqueue_plain(door: AnyStore, live_queue: LiveQueue) -> None:
@@ -233,7 +235,7 @@ SCENARIOS: dict[Scenario, set[str]] = {
     enqueue: {"register_queue", "enqueue"},
     enqueue_plain: {"enqueue_plain"},
     preview: {"preview_enqueue"},
-    update_commits: {"update_commits"},
+    receipt: {"enqueue"},
     enqueue_by_key: {"register_queue", "enqueue"},
     exchange: {"exchange"},
     renew: {"renew"},

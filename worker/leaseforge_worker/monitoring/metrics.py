@@ -3,6 +3,7 @@
 The server reports the metrics of the whole installation, because several workers would count them twice.
 """
 
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
@@ -52,6 +53,8 @@ class WorkerMetrics:
     given_back: int = 0
     saved_steps: int = 0
     longest_gap_s: float = 0.0
+    pending_since: dict[int, int | None] = field(default_factory=dict)
+    """For each database: the Unix time of the oldest row that its relay could not send."""
 
     def __post_init__(self) -> None:
         self.handlers = HistogramByLabel(RUN_BOUNDS_S, known=self.types)
@@ -137,6 +140,9 @@ def _since_start(metrics: WorkerMetrics) -> Iterator[Metric]:
     yield counter("leaseforge_worker_saved_steps", "Results and errors of steps that were stored", metrics.saved_steps)
     gap = "Longest time between two renewals of a lease since the start of this process"
     yield gauge("leaseforge_worker_longest_renewal_gap_seconds", gap, metrics.longest_gap_s)
+    waits_s = [time.time() - since for since in list(metrics.pending_since.values()) if since is not None]
+    wait = "Age of the oldest committed job that cannot be sent from its database"
+    yield gauge("leaseforge_pending_jobs_wait_seconds", wait, max([0, *waits_s]))
     settled = CounterMetricFamily(
         "leaseforge_worker_settled_jobs",
         "Outcomes of attempts that Redis has stored, by the new state of the job",

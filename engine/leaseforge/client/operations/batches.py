@@ -6,7 +6,6 @@ from typing import Any
 
 from leaseforge.client.acknowledged import AcknowledgedJobs
 from leaseforge.client.methods import operation
-from leaseforge.client.pending_jobs import check_order
 from leaseforge.client.plans import id_and_queue, job_ref
 from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.core.transitions.enqueue import enqueue_checked_jobs
@@ -16,6 +15,7 @@ from leaseforge.model.errors import BadInput, BatchOver, FieldProblem, JobNotFou
 from leaseforge.model.job_request import JobOrId
 from leaseforge.model.jobs import JobRef, NewJob, Seconds, to_ms
 from leaseforge.store.call import Plan
+from leaseforge.transactions.pending_jobs import check_order
 
 DEFAULT_WITHIN_S = producer.DEFAULT_WITHIN_MS / 1000
 

@@ -6,12 +6,13 @@ import threading
 from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
-from unittest import mock
+from unittest import mock, skipUnless
 from uuid import uuid4
 
 from asgiref.sync import ThreadSensitiveContext, async_to_sync, sync_to_async
 from django.contrib.auth.models import Group
-from django.db import DatabaseError, IntegrityError, connection, transaction
+from django.core.exceptions import ImproperlyConfigured
+from django.db import DatabaseError, IntegrityError, connection, connections, transaction
 from django.tasks.exceptions import TaskResultDoesNotExist
 from django.test import TestCase, TransactionTestCase
 
@@ -19,9 +20,14 @@ import leaseforge
 from leaseforge import AsyncClient, BadInput, IdempotencyConflict, JobNotFound, StoreUnavailable, Worker
 from leaseforge.celery import Celery
 from leaseforge.celery.exceptions import NotSupported
+from leaseforge.celery.signals import after_task_publish
 from leaseforge.client.default import redirect_to
+from leaseforge.client.django_aliases import check_options
 from leaseforge.core.transitions.enqueue import enqueue_with_times
 from leaseforge.model.errors import ReplicasUnavailable, StoreAccessDenied, StoreFull
+from leaseforge.testing import run_task
+from leaseforge.transactions.django_table import DjangoTable
+from leaseforge.transactions.sender import Sender, Target
 from shop import tasks
 from shop.checks import URL, count_stored, enqueue_in_every_way, options
 
@@ -281,24 +287,114 @@ class WithCommits(Cases, TransactionTestCase):
 
         assert self.run_notes() == [1, 2, 3, 4]
 
-    def test_jobs_are_stored_although_an_earlier_hook_raises(self):
-        with self.assertRaisesMessage(LookupError, "in a hook"), transaction.atomic():
-            transaction.on_commit(fail)
-            jobs = enqueue_in_every_way()
+    def relay(self):
+        """Does what a worker does after five seconds."""
+        with mock.patch("leaseforge.transactions.sender.RELAY_EVERY_S", 0):
+            target = Target(str(self.redis.store.address), self.redis.store.run)
+            assert Sender(DjangoTable(connection), target, is_worker=True).relay() is None
+        assert not DjangoTable(connection).read_page(0)
 
-        assert count_stored(jobs) == 4
+    def test_relay_stores_the_jobs_after_an_earlier_hook_has_raised(self):
+        ordered = self.note.using(key="ada", ordered=True)
+        with self.assertLogs("leaseforge") as logs:
+            try:
+                with transaction.atomic():
+                    transaction.on_commit(fail)
+                    jobs = enqueue_in_every_way()
+                    ordered.enqueue(1)
+            except LookupError:  # its traceback still holds the hooks
+                transaction.atomic(ordered.enqueue)(2)
+                self.redis.enqueue(ordered.job(3))
+        self.relay()
 
-    def test_refusal_at_the_commit_is_raised_after_all_jobs_and_hooks(self):
-        hooks = []
+        assert (count_stored(jobs), self.run_notes()) == (4, [1, 2, 3])
+        assert "unless its transaction has committed" in logs.output[0]
+
+    def test_refusal_at_the_commit_is_raised_and_loses_no_other_job(self):
         with self.assertRaises(IdempotencyConflict) as raised, self.assertLogs("leaseforge"), transaction.atomic():
             self.note.using(idempotency_key="once").enqueue(1)
             self.note.enqueue(2)
-            transaction.on_commit(partial(hooks.append, "ran"))
+            transaction.on_commit(list)
             self.note.enqueue(3)
             self.redis.enqueue(self.note.using(idempotency_key="once").job(0))
+        self.relay()
 
-        assert (self.run_notes(), hooks) == ([0, 2, 3], ["ran"])
+        assert self.run_notes() == [0, 2, 3]
         assert "transaction is committed" in raised.exception.__notes__[0]
+
+    def test_rollback_to_a_savepoint_by_its_id_drops_the_job(self):
+        with self.assertLogs("leaseforge") as logs, transaction.atomic():
+            savepoint = transaction.savepoint_create()
+            dropped = self.note.enqueue(1)
+            transaction.savepoint_rollback(savepoint)
+            self.note.enqueue(2)
+
+        assert self.run_notes() == [2]
+        assert f"job {dropped.id} of type note is dropped: its transaction was rolled back" in logs.output[0]
+
+    def test_first_job_creates_the_table_also_after_a_rollback(self):
+        for rolls_back in (True, False):
+            connection.cursor().execute("DROP TABLE IF EXISTS leaseforge_pending_jobs")
+            with self.assertLogs("leaseforge", "WARNING") as logs, transaction.atomic():
+                savepoint = transaction.savepoint_create()
+                self.note.enqueue(0)
+                transaction.savepoint_rollback(savepoint)
+                if not rolls_back:
+                    self.note.enqueue(1)
+
+            assert [record.levelname for record in logs.records] == ["WARNING"]
+        assert self.run_notes() == [1]
+        assert "leaseforge_pending_jobs" in connection.introspection.table_names()
+
+    def test_commit_leaves_no_row_and_adds_no_counted_query(self):
+        with self.assertNumQueries(len(["BEGIN", "COMMIT"])), transaction.atomic():
+            jobs = enqueue_in_every_way()
+
+        assert (count_stored(jobs), DjangoTable(connection).read_page(0)) == (4, [])
+
+    def test_step_that_waits_for_its_job_may_stay_inside_a_transaction(self):
+        @leaseforge.task(name="workflow")
+        @transaction.atomic
+        def workflow() -> int:
+            return leaseforge.Steps().run("ask", lambda: self.note.enqueue(7).result(timeout=30))
+
+        with Worker([note], queues=self.note.job(0).queue):
+            assert run_task(workflow).raise_if_failed().result == 7
+        assert not DjangoTable(connection).read_page(0)
+
+    @skipUnless(connection.vendor == "postgresql", "needs read-only transactions")
+    def test_read_only_transaction_stores_its_jobs_unless_it_fails(self):
+        with self.assertLogs("leaseforge", "ERROR") as logs:
+            for number in range(3):
+                with transaction.atomic(), connection.cursor() as cursor:
+                    cursor.execute("SET TRANSACTION READ ONLY")
+                    self.note.enqueue(number)
+                    with suppress(DatabaseError):
+                        cursor.execute("SELECT 1 / %s", [number])
+
+        assert (self.run_notes(), len(logs.output)) == ([1, 2], 1)
+
+    def test_celery_call_on_commit_has_a_row_and_is_announced_after_the_commit(self):
+        announced = []
+        after_task_publish.connect(receiver := lambda headers, **_: announced.append(headers["id"]))
+        self.addCleanup(after_task_publish.disconnect, receiver)
+        with self.assertLogs("leaseforge"), rolled_back():
+            celery_task.delay_on_commit(0)
+        with options(url=URL, on_commit=False), self.assertLogs("leaseforge"), transaction.atomic():
+            celery_task.delay_on_commit(1)
+            celery_task.apply_async_on_commit([2], countdown=60)
+            self.fail_next_calls(StoreUnavailable("down"))
+            assert not announced
+        self.relay()
+
+        assert [self.redis.job(each).state for each in announced] == ["ready", "scheduled"]
+
+    def test_mock_of_celerys_delay_is_called_at_the_commit(self):
+        with mock.patch.object(celery_task, "delay") as delay:
+            with transaction.atomic():
+                celery_task.delay_on_commit(1)
+                delay.assert_not_called()
+            delay.assert_called_once_with(1)
 
     def fail_next_calls(self, *errors):
         run, errors = self.redis.store.run, list(errors)
@@ -311,18 +407,12 @@ class WithCommits(Cases, TransactionTestCase):
         self.enterContext(mock.patch.object(self.redis.store, "run", run_or_fail))
 
     def commit_in_thread(self, enqueue):
-        """Returns the thread after its commit, and after it has had the time to store its job."""
-        committed = threading.Event()
-
         def commit():
             with closing(connection), transaction.atomic():
-                transaction.on_commit(committed.set)
                 enqueue()
 
         (thread := threading.Thread(target=commit)).start()
-        assert committed.wait(30)
-        thread.join(0.2)
-        return thread
+        thread.join()
 
     def enqueue_in_other_transaction(self, task, *, rolls_back=False):
         """Returns the id that another request has read before the end of its transaction."""
@@ -413,156 +503,75 @@ class WithCommits(Cases, TransactionTestCase):
     def test_unique_job_is_stored_once_if_it_ends_before_its_lost_reply_is_repeated(self):
         task, numbers = self.note.using(unique="only"), []
 
-        def lose_first_reply(jobs, stored):
-            if not numbers:
-                yield from enqueue_with_times(jobs, {})
-                numbers.extend(self.run_notes())
-                raise StoreUnavailable("no reply")
-            yield from enqueue_with_times(jobs, stored)
+        def lose_reply(jobs, _stored):
+            yield from enqueue_with_times(jobs, {})
+            numbers.extend(self.run_notes())
+            raise StoreUnavailable("no reply")
 
         task.enqueue(0)
         with self.assertLogs("leaseforge"), transaction.atomic():
-            job = task.enqueue(1)
             assert self.run_notes() == [0]
-            job_id = self.enqueue_in_other_transaction(task, rolls_back=True)
-            self.enterContext(mock.patch("leaseforge.client.pending_jobs.enqueue_with_times", lose_first_reply))
+            job_id = (job := task.enqueue(1)).id
+            patch = mock.patch("leaseforge.transactions.sender.enqueue_with_times", lose_reply)
+            patch.start()
+        patch.stop()
+        self.redis.delete(job, erase=True)
+        self.relay()
 
         assert (job.id, numbers, self.run_notes()) == (job_id, [1], [])
 
     def test_later_commit_does_not_overtake_an_ordered_or_debounced_job(self):
         cases = [({"key": "ada", "ordered": True}, [1, 2]), ({"unique": "ada", "debounce": 60}, [2])]
         for job_options, expected in cases:
-            task, threads = self.note.using(**job_options), []
+            task = self.note.using(**job_options)
             with transaction.atomic():
-                transaction.on_commit(lambda: threads.append(self.commit_in_thread(partial(task.enqueue, 2))))  # noqa: B023
+                transaction.on_commit(partial(self.commit_in_thread, partial(task.enqueue, 2)))
                 first = task.enqueue(1)
-            threads[0].join()
             self.redis.run_now(first)
 
-            assert self.run_notes() == expected
+            assert (first.created, self.run_notes()) == (True, expected)
 
-    def test_commit_waits_only_for_commits_with_its_key(self):
-        self.enterContext(mock.patch("leaseforge.client.commit_order.MAX_WAIT_S", 3600))
+    def test_commit_in_a_hook_follows_its_outer_commit(self):
         ordered = self.note.using(key="ada", ordered=True)
-        with self.assertRaises(IntegrityError), self.assertLogs("leaseforge"), transaction.atomic():
-            Group.permissions.through.objects.create(group_id=404, permission_id=404)  # checked at the commit
-            ordered.enqueue(0)
-        self.commit_in_thread(partial(ordered.enqueue, 1)).join()
-
         with transaction.atomic():
-            transaction.on_commit(lambda: self.commit_in_thread(partial(ordered.using(key="bob").enqueue, 7)).join())
-            ordered.enqueue(2)
-            transaction.on_commit(transaction.atomic(partial(ordered.enqueue, 3)))
-            transaction.on_commit(lambda: self.commit_in_thread(partial(ordered.enqueue, 4)).join())
-
-        assert [number for number in self.run_notes() if number != 7] == [1, 2, 3, 4]
-
-    def test_commit_in_a_hook_follows_its_outer_commit_and_those_that_wait_for_it(self):
-        ordered, threads = self.note.using(key="ada", ordered=True), []
-        with transaction.atomic():
-            transaction.on_commit(lambda: threads.append(self.commit_in_thread(partial(ordered.enqueue, 2))))
+            transaction.on_commit(partial(self.commit_in_thread, partial(ordered.enqueue, 2)))
             transaction.on_commit(transaction.atomic(partial(ordered.enqueue, 3)))
             ordered.enqueue(1)
-        threads[0].join()
 
         assert self.run_notes() == [1, 2, 3]
 
-    def test_commit_keeps_its_place_through_an_outage(self):
-        ordered, threads, run = self.note.using(key="ada", ordered=True), [], self.redis.store.run
-        outage = [StoreUnavailable("down")]
-
-        def fail_once_after_the_commit(work):
-            if outage and not connection.in_atomic_block and connection.get_autocommit():
-                raise outage.pop()
-            return run(work)
-
-        def commit_second():
-            with mock.patch.object(self.redis.store, "run", fail_once_after_the_commit):
-                threads.append(self.commit_in_thread(partial(ordered.enqueue, 2)))
-
-        with transaction.atomic():
-            transaction.on_commit(commit_second)
+    def test_commit_sends_the_jobs_of_its_key_that_an_outage_has_left(self):
+        ordered = self.note.using(key="ada", ordered=True)
+        with self.assertLogs("leaseforge"), transaction.atomic():
             ordered.enqueue(1)
-        threads[0].join()
+            self.fail_next_calls(StoreUnavailable("down"))
+
+        transaction.atomic(ordered.enqueue)(2)
 
         assert self.run_notes() == [1, 2]
 
-    def test_ordered_or_debounced_job_adds_one_call_to_its_commit(self):
-        for job_options in ({"key": "ada", "ordered": True}, {"unique": "ada", "debounce": 60}):
-            with mock.patch.object(self.redis.store, "run", wraps=self.redis.store.run) as run:
-                for number in range(3):
-                    with transaction.atomic():
-                        self.note.using(**job_options).enqueue(number)
+    def test_error_of_redis_at_the_commit_is_logged_and_loses_no_job(self):
+        for error in (StoreUnavailable, ReplicasUnavailable, StoreFull, StoreAccessDenied):
+            with self.assertLogs("leaseforge", "WARNING") as logs, transaction.atomic():
+                jobs = enqueue_in_every_way()
+                self.fail_next_calls(error("no"))
+            assert count_stored(jobs) < 4
+            self.relay()
 
-            assert run.call_count == 3 * len(["check", "announce", "store"])
+            assert count_stored(jobs) == 4
+            assert "committed job(s) wait in the table leaseforge_pending_jobs" in logs.output[0]
 
-    def commit_and_die(self, task):
-        """Leaves the commit's entry in Redis, without its job."""
-        with self.assertLogs("leaseforge"), mock.patch("leaseforge.client.commit_order.store_pending", return_value=[]):
-            transaction.atomic(task.enqueue)(1)
-
-    def test_commit_of_a_dead_process_delays_its_key_only_once(self):
-        ordered = self.note.using(key="ada", ordered=True)
-        self.commit_and_die(ordered)
-
-        for number, max_wait_s in ((2, 0.01), (3, 3600)):
-            with mock.patch("leaseforge.client.commit_order.MAX_WAIT_S", max_wait_s):
-                self.commit_in_thread(partial(ordered.enqueue, number)).join()
-
-        assert self.run_notes() == [2, 3]
-
-    def test_commits_behind_a_dead_process_keep_their_order(self):
-        ordered, threads = self.note.using(key="ada", ordered=True), []
-        self.commit_and_die(ordered)
-
-        with mock.patch.multiple("leaseforge.client.commit_order", MAX_WAIT_S=0.01, _TURN_S=3600), transaction.atomic():
-            transaction.on_commit(lambda: threads.append(self.commit_in_thread(partial(ordered.enqueue, 3))))
-            ordered.enqueue(2)
-        threads[0].join()
-
-        assert self.run_notes() == [2, 3]
-
-    def test_outage_before_the_commit_of_an_ordered_job_rolls_the_rows_back(self):
-        with self.assertRaises(StoreUnavailable), self.assertLogs("leaseforge"), transaction.atomic():
-            Group.objects.create(name="staff")
-            job = self.note.using(key="ada", ordered=True).enqueue(1)
-            self.fail_next_calls(StoreUnavailable("down"))
-
-        assert Group.objects.count() == count_stored([job]) == 0
-
-    def test_jobs_outlast_an_outage_at_the_commit(self):
-        with self.assertLogs("leaseforge", "WARNING") as logs, transaction.atomic():
-            jobs = enqueue_in_every_way()
-            self.fail_next_calls(StoreUnavailable("down"), ReplicasUnavailable("no replica"), StoreFull("full"))
-
-        assert count_stored(jobs) == 4
-        assert f"job {jobs[0].id} " in logs.output[0]
-
-    def test_commit_does_not_wait_for_an_error_that_every_request_would_meet(self):
-        for durability, error in (("replicated", ReplicasUnavailable("none")), ("local", StoreAccessDenied("no"))):
-            with self.assertRaises(type(error)), self.assertLogs("leaseforge", "ERROR"), transaction.atomic():
-                self.note.using(durability=durability).enqueue(1)
-                self.fail_next_calls(error)
-
-    @mock.patch("leaseforge.client.pending_jobs.COMMIT_RETRY_S", 0)
-    def test_long_outage_at_the_commit_logs_each_job_that_it_loses(self):
-        with self.assertRaises(StoreUnavailable), self.assertLogs("leaseforge", "ERROR") as logs, transaction.atomic():
-            lost, kept = [tasks.own_def.enqueue() for _ in range(2)], self.note.enqueue(1)
-            self.fail_next_calls(StoreUnavailable("down"))
-
-        assert [line.split()[1] for line in logs.output] == [job.id for job in lost]
-        assert count_stored([kept]) == 1
-
-    @mock.patch("leaseforge.client.pending_jobs.COMMIT_RETRY_S", 0)
-    def test_long_outage_at_the_commit_does_not_time_out_once_for_each_hook(self):
-        hooks = []
-        with self.assertRaises(StoreUnavailable), self.assertLogs("leaseforge", "ERROR") as logs, transaction.atomic():
+    def test_outage_at_the_commit_does_not_time_out_once_for_each_hook(self):
+        hooks, outage = [], mock.patch.object(self.redis.store, "run", side_effect=StoreUnavailable("down"))
+        with self.assertLogs("leaseforge"), transaction.atomic():
             for number in range(5):
                 self.note.enqueue(number)
                 transaction.on_commit(partial(hooks.append, number))
-            run = self.enterContext(mock.patch.object(self.redis.store, "run", side_effect=StoreUnavailable("down")))
+            run = outage.start()
+        outage.stop()
+        self.relay()
 
-        assert (run.call_count, len(logs.output), len(hooks)) == (2, 5, 5)
+        assert (run.call_count, hooks, self.run_notes()) == (1, [0, 1, 2, 3, 4], [0, 1, 2, 3, 4])
 
     def test_failed_commit_drops_the_jobs(self):
         with self.assertRaises(IntegrityError), self.assertLogs("leaseforge"), transaction.atomic():
@@ -585,6 +594,22 @@ class WithCommits(Cases, TransactionTestCase):
             jobs += enqueue_in_every_way()
 
         assert count_stored(jobs) == 8
+
+    def test_option_databases_lets_jobs_join_a_further_database(self):
+        with options(url=URL, databases=["default", "reports"]):
+            with self.assertLogs("leaseforge"), rolled_back("reports"):
+                dropped = enqueue_in_every_way()
+            with transaction.atomic("reports"):
+                kept = enqueue_in_every_way()
+                assert len(DjangoTable(connections["reports"]).read_page(0)) == 4
+                assert count_stored(kept) == 0
+
+        assert (count_stored(dropped), count_stored(kept)) == (0, 4)
+
+    def test_option_databases_takes_only_a_list_of_known_names(self):
+        for databases in ("default", ["missing"], None):
+            with self.assertRaisesMessage(ImproperlyConfigured, "must be a list of keys of DATABASES"):
+                check_options("default", {"databases": databases})
 
     def test_transaction_of_another_thread_does_not_hold_jobs(self):
         ordered = self.note.using(key="ada", ordered=True)

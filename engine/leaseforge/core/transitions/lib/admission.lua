@@ -40,7 +40,7 @@ local function find_duplicate(id, job_type, payload, extra, seen_in_call)
     return is_repeat(extra, string.sub(used, 1, HASH_LENGTH), seen_in_call) and 'duplicate' or 'refused',
       string.sub(used, HASH_LENGTH + 2)
   end
-  local earlier = (extra.debounce_for or extra.shared_id) and find_request(id, seen_in_call)
+  local earlier = extra.debounce_for and find_request(id, seen_in_call)
   if earlier then
     return 'duplicate', earlier
   end

@@ -4,7 +4,12 @@ local function request_key(id)
   return PREFIX .. 'idem:request:' .. id
 end
 
--- Returns the job that the request `id` has already changed or stored, or nothing.
+-- It holds the first answer for a job of a database transaction, a space and the id.
+local function receipt_key(receipt)
+  return request_key('receipt:' .. receipt)
+end
+
+-- Returns the job that the request `id` has already changed, or nothing.
 local function find_request(id, seen_in_call)
   return seen_in_call['request:' .. id] or redis.call('MGET', request_key(id))[1]
 end

@@ -8,8 +8,6 @@
 -- uses queue, repeats
 
 local KEEP_ID_MS = '600000'
--- A commit repeats its call for a minute. A unique job may end meanwhile, and must not be stored again.
-local KEEP_COMMIT_MS = '120000'
 
 local function reservation_key(extra)
   return request_key('reserved:' .. extra.reservation)
@@ -38,6 +36,5 @@ local function take_shared_id(id, extra)
   redis.call('DEL', reservation_key(extra))
   if extra.unique then
     redis.call('SET', taken_id_key(id), '', 'PX', KEEP_ID_MS)
-    redis.call('SET', request_key(extra.request_id), id, 'PX', KEEP_COMMIT_MS)
   end
 end

@@ -1,41 +1,25 @@
-"""Jobs that wait for the commit of a database transaction. `django_transactions` decides when they end."""
+"""The jobs that wait in this process for a commit, with their handles. `django_transactions` decides when they end."""
 
 import itertools
 import logging
-import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field, replace
 from functools import partial
 
 from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times, preview_enqueue
-from leaseforge.model.errors import (
-    BadInput,
-    FieldProblem,
-    JournalLate,
-    ReplicasUnavailable,
-    StoreAccessDenied,
-    StoreFull,
-    StoreUnavailable,
-    pending_ids,
-)
-from leaseforge.model.jobs import Durability, Enqueued, NewJob, ResultCode
+from leaseforge.model.errors import BadInput, FieldProblem, pending_ids
+from leaseforge.model.jobs import Enqueued, NewJob, ResultCode
 from leaseforge.model.validation import random_id
 from leaseforge.observability import tracing
 from leaseforge.store.sync_store import SyncStore
 
-COMMIT_RETRY_S = 60.0
-"""After a commit, jobs wait this long for Redis. That outlasts a restart, and a failover with Sentinel's defaults."""
-OUTAGES = (StoreUnavailable, StoreFull)
-_RETRY_PAUSE_S = 0.1
 _log = logging.getLogger("leaseforge")
-_FAILED = 3
-"""The status of a Postgres transaction after an error, in both versions of psycopg."""
 _Key = tuple[str | None, ...]
 _numbers = itertools.count()
 _by_handle: dict[int, PendingJob] = {}
 """By the `id()` of the handle. A duplicate's handle has the id of another job, so job ids would not do."""
-_current_index: ContextVar[PendingIndex | None] = ContextVar("pending_index", default=None)
+_open_indexes: ContextVar[tuple[PendingIndex, ...]] = ContextVar("pending_indexes", default=())
 
 
 @dataclass(eq=False, slots=True)
@@ -47,13 +31,13 @@ class PendingJob:
     store: SyncStore | None
     finish: Callable[..., object]
     index: PendingIndex | None = None
+    has_row: bool = False
     number: int = field(default_factory=_numbers.__next__)
 
     @classmethod
     def to_store(cls, job: NewJob, handle: object, store: SyncStore, finish: Callable[[Stored], None]) -> PendingJob:
         """`finish` gets the answer of Redis, and may raise."""
-        if job.traceparent is None and tracing.is_on() and (span := tracing.current_span()):
-            job.traceparent, job.tracestate = span[0], span[1] or None
+        prepare_job(job)
         return cls(job, handle, store, finish)
 
     @classmethod
@@ -61,24 +45,34 @@ class PendingJob:
         """For eager mode. `run` gets the context variables of now."""
         return cls(job, handle, None, partial(copy_context().run, run))
 
-    def leave_index(self) -> None:
-        """Lets other jobs with its keys be stored at once."""
-        if self.index is not None:
-            self.index.remove(self)
-
     def take(self) -> bool:
         """Ends its wait. Returns False if it was stored or dropped before."""
         if _by_handle.get(id(self.handle)) is not self:
             return False
         del _by_handle[id(self.handle)]
         pending_ids.discard(_shown_id(self.job))
-        self.leave_index()
+        if self.index is not None:
+            self.index.remove(self)
         return True
 
     def drop(self) -> None:
-        """Forgets the job, unless it is stored."""
-        if self.take():
-            log_dropped(self.job)
+        """Forgets a job whose hook Django has not called. Django does not say whether it has committed."""
+        if not self.take():
+            return
+        if self.has_row:
+            message = (
+                "job %s of type %s is dropped, unless its transaction has committed. In that case a worker sends it"
+            )
+        else:
+            message = "job %s of type %s is dropped: its transaction was rolled back, or an earlier commit hook failed"
+        _log.warning(message, _shown_id(self.job), self.job.type)
+
+
+def prepare_job(job: NewJob) -> None:
+    """Gives a job its receipt and the current trace, so that another process can send it."""
+    job.receipt = random_id()
+    if job.traceparent is None and tracing.is_on() and (span := tracing.current_span()):
+        job.traceparent, job.tracestate = span[0], span[1] or None
 
 
 def log_dropped(job: NewJob) -> None:
@@ -86,15 +80,11 @@ def log_dropped(job: NewJob) -> None:
     _log.warning("job %s of type %s is dropped: its transaction was rolled back", _shown_id(job), job.type)
 
 
-def has_failed_transaction(driver_connection: object) -> bool:
-    """Returns whether psycopg has seen an error in its transaction. Postgres then rolls back a commit in silence."""
-    return getattr(getattr(driver_connection, "info", None), "transaction_status", None) == _FAILED
-
-
 class PendingIndex:
-    """The pending jobs of one database connection, by the keys that make them duplicates or order them."""
+    """The pending jobs of one transaction, by the keys that make them duplicates or order them."""
 
-    def __init__(self) -> None:
+    def __init__(self, is_open: Callable[[], bool]) -> None:
+        self.is_open = is_open
         self._jobs: dict[_Key, dict[PendingJob, None]] = {}
 
     def preview(self, job: NewJob, store: SyncStore) -> Enqueued:
@@ -119,7 +109,8 @@ class PendingIndex:
         pending_ids.add(_shown_id(pending.job))
         for key in _keys(pending.job):
             self._jobs.setdefault(key, {})[pending] = None
-        _current_index.set(self)
+        if pending.job.ordered and self not in (indexes := _open_indexes.get()):
+            _open_indexes.set((*(each for each in indexes if each.is_open()), self))
 
     def remove(self, pending: PendingJob) -> None:
         """Removes the keys of a job."""
@@ -140,7 +131,7 @@ class PendingIndex:
 
 def check_order(job: NewJob) -> None:
     """Raises BadInput if this ordered job would overtake one that the caller has enqueued in its transaction."""
-    if (index := _current_index.get()) is not None and _order_key(job) in index:
+    if any(_order_key(job) in index and index.is_open() for index in _open_indexes.get()):
         problem = (
             f"an earlier job with the key {job.key!r} waits for the commit of the transaction, and this one would "
             "overtake it. Use task.enqueue for both, or make this call in transaction.on_commit"
@@ -161,65 +152,57 @@ def store_early(handle: object) -> None:
             raise errors[0]
 
 
-def store_pending(jobs: Iterable[PendingJob], deadline: float = 0) -> list[Exception]:
-    """Stores each job that is still pending, with one call for each queue. Logs and returns the errors.
-
-    In an outage it tries until `deadline`, a monotonic time.
-    """
+def store_pending(jobs: Iterable[PendingJob]) -> list[Exception]:
+    """Stores each job that is still pending from memory, with one call for each queue. Logs and returns the errors."""
     groups: dict[object, list[PendingJob]] = {}
     for pending in jobs:
-        pending.leave_index()
         groups.setdefault((pending.store, pending.job.queue) if pending.store else pending, []).append(pending)
     errors: list[Exception] = []
     for group in groups.values():
         if taken := [pending for pending in group if pending.take()]:
-            errors += _store_group(taken, deadline)
+            errors += _store_group(taken)
     return errors
 
 
-def _store_group(group: Sequence[PendingJob], deadline: float) -> list[Exception]:
+def _store_group(group: Sequence[PendingJob]) -> list[Exception]:
     store, stored, errors = group[0].store, dict[int, Stored](), []
-    if store is not None:
-        jobs = [pending.job for pending in group]
-        try:
-            retry_until(deadline, jobs, lambda: store.run(enqueue_with_times(jobs, stored)))
-        except Exception as error:
-            errors.append(error)
+    if store is None:
+        return _finish(group[0])
+    try:
+        store.run(enqueue_with_times([pending.job for pending in group], stored))
+    except Exception as error:
+        errors.append(error)
     for position, pending in enumerate(group):
-        job_id = _shown_id(pending.job)
-        try:
-            if store is None:
-                pending.finish()
-            elif position in stored:
-                pending.finish(stored[position])
-            else:
-                _log.error("job %s of type %s may not be stored: %s", job_id, pending.job.type, errors[0])
-        except Exception as error:
-            _log.error("job %s of type %s failed at the commit: %r", job_id, pending.job.type, error)
-            errors.append(error)
+        if position in stored:
+            errors += _finish(pending, stored[position])
+        else:
+            _log.error("job %s of type %s may not be stored: %s", _shown_id(pending.job), pending.job.type, errors[0])
     return errors
 
 
-def retry_until(deadline: float, jobs: Sequence[NewJob], call: Callable[[], None]) -> None:
-    """Repeats a call for committed jobs while Redis is unavailable or full."""
-    for tries in itertools.count(1):
-        try:
-            return call()
-        except OUTAGES as error:
-            if not _is_worth_waiting(error, jobs) or time.monotonic() >= deadline:
-                raise
-            if tries == 1:  # now, because a web server may kill a process that waits
-                for job in jobs:
-                    message = "job %s of type %s waits for Redis after its commit: %s"
-                    _log.warning(message, _shown_id(job), job.type, error)
-        time.sleep(_RETRY_PAUSE_S)
+def finish_pending(jobs: Iterable[PendingJob], answers: Mapping[str, Stored | None]) -> list[Exception]:
+    """Ends the wait of jobs with the result of `Sender.send_commit`. Logs and returns the errors.
+
+    The handle of a job that stays in the table keeps the answer of the check.
+    """
+    errors: list[Exception] = []
+    for pending in jobs:
+        if not pending.take():
+            continue
+        if pending.job.receipt not in answers:
+            log_dropped(pending.job)
+        elif stored := answers[pending.job.receipt]:
+            errors += _finish(pending, stored)
+    return errors
 
 
-def _is_worth_waiting(error: Exception, jobs: Sequence[NewJob]) -> bool:
-    """False for errors that the check before a commit does not find, because every request would then wait."""
-    if isinstance(error, ReplicasUnavailable):
-        return all(job.durability != Durability.REPLICATED for job in jobs)
-    return not isinstance(error, StoreAccessDenied | JournalLate)
+def _finish(pending: PendingJob, *stored: Stored) -> list[Exception]:
+    try:
+        pending.finish(*stored)
+    except Exception as error:
+        _log.error("job %s of type %s failed at the commit: %r", _shown_id(pending.job), pending.job.type, error)
+        return [error]
+    return []
 
 
 def _shown_id(job: NewJob) -> str:

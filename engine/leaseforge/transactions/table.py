@@ -1,0 +1,252 @@
+"""The table of pending jobs. Django and SQLAlchemy only supply the connection."""
+
+import logging
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+from itertools import batched, chain
+from typing import Any
+
+from leaseforge.transactions.dialects import CREATED_MEANWHILE, FAILED_TRANSACTION, MYSQL, POSTGRES, TABLE_NAME, Dialect
+from leaseforge.transactions.rows import NewRow, Row
+
+MAX_ROWS = 100
+"""The most rows with their jobs in one statement or reply."""
+_COLUMNS = Row._fields[1:]
+_SAVEPOINT = "SAVEPOINT leaseforge"
+_CREATE_TIMEOUT = "500ms"
+"""The wait for another transaction that creates the table. After 1 s, Postgres could end one of them in a deadlock."""
+_log = logging.getLogger("leaseforge")
+
+
+class TableRefused(Exception):
+    """The database has refused a statement on the table. The transaction is still usable."""
+
+    def __init__(self, message: object, code: object = None) -> None:
+        super().__init__(str(message).partition("\n")[0])
+        self.code = code
+
+
+@dataclass
+class TableState:
+    """What this process knows about the table in one database."""
+
+    name: str | None = None
+    """The qualified name, once the table is found."""
+    is_new: bool = False
+    """A transaction has created the table, and may still roll back."""
+    relayed_at: float | None = None
+    logged_codes: set[object] = field(default_factory=set)
+
+
+class Table(ABC):
+    """The table, through one connection. Rows come in the order of their ids."""
+
+    fix: str
+    """How to create the table ahead, for the log."""
+    can_join_statements = False
+    """Whether one call of `execute` takes several statements with values."""
+
+    def __init__(self, dialect: Dialect, state: TableState, paramstyle: str) -> None:
+        self.dialect, self.state, self._paramstyle = dialect, state, paramstyle
+        [self._mark] = _list_marks(1, paramstyle)
+
+    @property
+    @abstractmethod
+    def is_in_transaction(self) -> bool:
+        """False if each statement commits by itself."""
+
+    @abstractmethod
+    def execute(self, sql: str, values: Sequence[object] = ()) -> Sequence[Any]:
+        """Returns the rows of a statement. The cause of an error is that of the driver.
+
+        It uses the driver's cursor, so that the program's query counts and query logs do not change.
+        """
+
+    @abstractmethod
+    def execute_apart(self, *statements: str) -> None:
+        """Runs statements on a new connection."""
+
+    # In the program's transaction
+
+    def write(self, rows: Sequence[NewRow], *, is_first: bool = True) -> bool:
+        """Inserts rows, and creates the table if needed. Returns False, and logs once, if the database refuses.
+
+        `is_first` is False if the transaction has written rows before.
+        """
+        try:
+            self._write(rows, needs_savepoint=is_first or self.state.is_new)
+        except TableRefused as error:
+            self.log_refusal(error)
+            return False
+        except Exception as error:
+            # The program has caught an earlier error. Postgres will roll back, so no row will be found.
+            if self.read_code(error) != FAILED_TRANSACTION:
+                raise
+        return True
+
+    def _write(self, rows: Sequence[NewRow], *, needs_savepoint: bool) -> None:
+        if name := self.state.name:
+            try:
+                return self._insert(name, rows, needs_savepoint=needs_savepoint)
+            except TableRefused as error:
+                if error.code not in self.dialect.missing_codes:
+                    raise
+                self.state.name = None
+        name = self.create()
+        # A role that could only insert would leave rows that nobody sends, or that are sent for ever.
+        self._attempt(f"DELETE FROM {name} WHERE receipt IS NULL AND 1 = 0")
+        self._insert(name, rows, needs_savepoint=True)
+        self.state.name = name
+        return None
+
+    def _insert(self, name: str, rows: Sequence[NewRow], *, needs_savepoint: bool) -> None:
+        """Many savepoints would slow Postgres down. After its first row, a transaction has a lock on the table."""
+        for number, page in enumerate(batched(rows, MAX_ROWS, strict=False)):
+            sql, values = _build_insert(name, len(page), self._paramstyle), list(chain.from_iterable(page))
+            if number == 0 and (needs_savepoint or self.dialect is not POSTGRES):
+                self._attempt(sql, values)
+            else:
+                self.execute(sql, values)
+
+    def create(self) -> str:
+        """Creates the table if it is missing, and returns its qualified name. Raises TableRefused."""
+        if not (found := self.execute(self.dialect.find)):
+            raise TableRefused("the search path has no schema")
+        [(name, exists)] = found
+        if exists:
+            return str(name)
+        sql = self.dialect.create.format(table=name)
+        if self.dialect is MYSQL:
+            self._create_apart(sql)
+        elif self.dialect is POSTGRES and self.is_in_transaction:
+            self._create_in_transaction(sql)
+        else:
+            self._attempt(sql)
+        return str(name)
+
+    def _create_apart(self, sql: str) -> None:
+        """MySQL would commit the program's transaction, which may also hold a lock on the name."""
+        try:
+            self.execute_apart("SET SESSION lock_wait_timeout = 1", sql)
+        except Exception as error:
+            raise TableRefused(error.__cause__ or error, self.read_code(error)) from error
+
+    def _create_in_transaction(self, sql: str) -> None:
+        self.state.is_new = True
+        set_timeout = f"SELECT set_config('lock_timeout', {self._mark}, true)"
+        [(timeout,)] = self.execute("SELECT current_setting('lock_timeout')")
+        self.execute(set_timeout, [_CREATE_TIMEOUT])
+        refusal = None
+        try:
+            self._attempt(sql)
+        except TableRefused as error:
+            refusal = error
+        self.execute(set_timeout, [timeout])
+        if refusal and refusal.code not in CREATED_MEANWHILE:
+            raise refusal
+
+    def _attempt(self, sql: str, values: Sequence[object] = ()) -> None:
+        """Runs a statement so that a refusal does not end the transaction. Raises TableRefused."""
+        needs_savepoint = self.dialect is POSTGRES and self.is_in_transaction
+        try:
+            if not needs_savepoint:
+                self.execute(sql, values)
+            elif self.can_join_statements:
+                self.execute(f"{_SAVEPOINT}; {sql}; RELEASE {_SAVEPOINT}", values)
+            else:
+                self.execute(_SAVEPOINT)
+                self.execute(sql, values)
+                self.execute(f"RELEASE {_SAVEPOINT}")
+        except Exception as error:
+            code = self.read_code(error)
+            if code not in self.dialect.missing_codes | self.dialect.refusal_codes:
+                raise
+            if needs_savepoint:
+                self.execute(f"ROLLBACK TO {_SAVEPOINT}")
+                self.execute(f"RELEASE {_SAVEPOINT}")
+            raise TableRefused(error.__cause__, code) from error
+
+    def log_refusal(self, error: TableRefused) -> None:
+        """Logs an error for the first refusal of each kind."""
+        if error.code not in self.state.logged_codes:
+            self.state.logged_codes.add(error.code)
+            _log.error(
+                "cannot write to the table %s: %s. Such jobs are stored after the commit, and a crash can lose them. "
+                "%s, and grant this role SELECT, INSERT and DELETE on the table",
+                *(TABLE_NAME, error, self.fix),
+            )
+
+    def read_code(self, error: Exception) -> object:
+        """Returns the database's code for an error of `execute`, or None."""
+        return error.__cause__ and self.dialect.read_code(error.__cause__)
+
+    # After the commit
+
+    def find_ids(self, receipts: Collection[str]) -> dict[str, int]:
+        """Returns the ids of the rows that exist, by their receipts."""
+        ids = dict(self._select("receipt, id", *self._match(receipts)))
+        self.state.is_new = False
+        return ids
+
+    def read_earlier(self, lines: Collection[int], ids: Collection[int]) -> list[Row]:
+        """Returns up to MAX_ROWS other rows of these lines, up to the last of these ids."""
+        return self._read(f"line IN ({_join(lines)}) AND id < {max(ids):d} AND id NOT IN ({_join(ids)})")
+
+    def read_page(self, after_id: int) -> list[Row]:
+        """Returns up to MAX_ROWS rows."""
+        return self._read(f"id > {after_id:d}")
+
+    def delete(self, receipts: Collection[str]) -> None:
+        """Deletes the rows that still exist."""
+        if (name := self._find_name()) is None:
+            return
+        condition, values = self._match(receipts)
+        sql = f"{self.dialect.delete.format(table=name)} {condition}"
+        if self.dialect is POSTGRES and not self.is_in_transaction:
+            # Does not wait for the disk. If a crash brings the row back, its receipt covers the repeat.
+            sql += " AND set_config('synchronous_commit', 'off', true) = 'off'"
+        self.execute(sql, values)
+
+    def _read(self, condition: str) -> list[Row]:
+        rows = self._select(", ".join(Row._fields), f"{condition} ORDER BY id LIMIT {MAX_ROWS}")
+        return list(map(Row._make, rows))
+
+    def _select(self, columns: str, condition: str, values: Sequence[object] = ()) -> Sequence[Any]:
+        """A missing table has no rows."""
+        if (name := self._find_name()) is None:
+            return ()
+        try:
+            return self.execute(f"SELECT {columns} FROM {name} WHERE {condition}", values)
+        except Exception as error:
+            if self.read_code(error) not in self.dialect.missing_codes:
+                raise
+            self.state.name = None
+            return ()
+
+    def _find_name(self) -> str | None:
+        if self.state.name:
+            return self.state.name
+        return next((name for name, exists in self.execute(self.dialect.find) if exists), None)
+
+    def _match(self, receipts: Collection[str]) -> tuple[str, list[str]]:
+        if self.dialect is POSTGRES:  # its drivers are slow with many values, and prepare each new statement
+            return f"receipt = ANY(string_to_array({self._mark}, ','))", [",".join(receipts)]
+        return f"receipt IN ({', '.join(_list_marks(len(receipts), self._paramstyle))})", list(receipts)
+
+
+@lru_cache(maxsize=256)
+def _build_insert(name: str, count: int, paramstyle: str) -> str:
+    marks = batched(_list_marks(count * len(_COLUMNS), paramstyle), len(_COLUMNS), strict=True)
+    return f"INSERT INTO {name} ({', '.join(_COLUMNS)}) VALUES ({'), ('.join(map(', '.join, marks))})"
+
+
+def _list_marks(count: int, paramstyle: str) -> list[str]:
+    if paramstyle == "numeric_dollar":
+        return [f"${number + 1}" for number in range(count)]
+    return ["?" if paramstyle == "qmark" else "%s"] * count
+
+
+def _join(numbers: Collection[int]) -> str:
+    return ", ".join(f"{number:d}" for number in numbers)

@@ -1,0 +1,180 @@
+"""A relay sends the rows that are left, and shows those that it cannot send."""
+
+import asyncio
+import json
+import re
+import threading
+import time
+
+import pytest
+from sqlalchemy import create_engine
+from structlog.testing import capture_logs
+
+import leaseforge
+from leaseforge.model.errors import StoreUnavailable
+from leaseforge.observability.heartbeats import LoopHeartbeats
+from leaseforge.sqlalchemy import relay_from
+from leaseforge.transactions import relays
+from leaseforge.transactions.pending_jobs import prepare_job
+from leaseforge.transactions.rows import encode_rows
+from leaseforge.transactions.sender import Sender, Target
+from leaseforge.transactions.sqlalchemy_table import ConnectionTable, PoolTable, relay
+from leaseforge_worker.loops import pending_jobs_relay
+from leaseforge_worker.monitoring.metrics import Exposition, Gauges, WorkerMetrics
+from tests.support import eventually
+
+pytestmark = pytest.mark.slow
+OTHER = "single elsewhere:6379/0"
+
+
+@leaseforge.task
+def note(number: int) -> None: ...
+
+
+ordered = note.using(key="ada", ordered=True)
+
+
+@pytest.fixture
+def client(redis_url):
+    with leaseforge.Client(redis_url) as client:
+        yield client
+
+
+@pytest.fixture
+def target(client):
+    return Target(str(client.store.address), client.store.run, {"note"})
+
+
+@pytest.fixture
+def engine(tmp_path):
+    engine = create_engine(f"sqlite:///{tmp_path}/shop.db")
+    yield engine
+    engine.dispose()
+
+
+@pytest.fixture
+def leave(engine, target):
+    """Commits rows, as a process that then dies."""
+
+    def leave(*jobs, age_s=10, redis=target.address, damage=b""):
+        for job in jobs:
+            prepare_job(job)
+        rows = [(*row[:3], row[3] - age_s, damage or row[4]) for row in encode_rows(jobs, redis)]
+        with engine.begin() as connection:
+            assert ConnectionTable(connection).write(rows)
+        return jobs
+
+    return leave
+
+
+def stored(client):
+    return sorted(json.loads(client.job(job.id).payload)["number"] for job in client.jobs())
+
+
+def run_order(redis_url):
+    numbers = []
+    record = leaseforge.task(name="note")(lambda number: numbers.append(number))
+    leaseforge.Worker([record], redis_url=redis_url, concurrency=1).run_until_idle()
+    return numbers
+
+
+def test_relay_creates_no_table(engine, target):
+    assert relay(engine, target) is None
+    assert PoolTable(engine).execute("SELECT name FROM sqlite_master") == []
+
+
+def test_relay_sends_all_pages_in_order_and_leaves_young_rows(engine, target, leave, redis_url):
+    leave(*map(ordered.job, range(120)))
+    leave(ordered.job(120), age_s=-3600)  # from a process with a wrong clock
+    leave(ordered.job(121), age_s=-2)
+
+    assert relay(engine, target) is None
+
+    assert (run_order(redis_url), len(PoolTable(engine).read_page(0))) == (list(range(121)), 1)
+
+
+def test_row_for_another_address_is_sent_after_a_while_by_a_process_with_its_task(
+    engine, target, leave, client, caplog
+):
+    leave(leaseforge.named_job("of_another_service", key="ada", ordered=True), age_s=90, redis=OTHER)
+    leave(ordered.job(1), age_s=60, redis=OTHER)
+    leave(ordered.job(2), note.job(3), redis=OTHER)
+    leave(ordered.job(4), note.job(5))
+
+    assert relay(engine, target) < time.time() - 80
+
+    assert stored(client) == [1, 5]
+    assert "row 1 of the table leaseforge_pending_jobs has waited for" in caplog.text
+    assert f"it is for of_another_service on {OTHER}" in caplog.text
+
+
+def test_row_that_cannot_be_sent_holds_back_only_its_key(engine, target, leave, client, caplog):
+    leave(ordered.job(1), damage=b"\xc1")
+    leave(ordered.job(2), note.job(3), ordered.using(key="bob", durability="journal").job(4))
+    leave(ordered.using(key="bob").job(5), ordered.using(key="eve").job(6))
+
+    assert relay(engine, target)
+
+    assert stored(client) == [3, 6]
+    assert "its job is unreadable" in caplog.text
+
+
+def test_outage_of_one_queue_does_not_hold_back_the_others(engine, target, leave, client):
+    errors = [StoreUnavailable("its node is down")]
+
+    def run(plan):
+        if errors:
+            raise errors.pop()
+        return client.run(plan)
+
+    leave(note.using(queue="first").job(1), note.job(2))
+
+    assert relay(engine, Target(target.address, run))
+    assert stored(client) == [2]
+
+
+def test_commit_does_not_overtake_a_long_backlog_of_its_key(engine, target, leave, redis_url):
+    leave(*map(ordered.job, range(120)))
+    jobs = leave(ordered.job(120))
+
+    assert Sender(PoolTable(engine), target).send_commit(jobs) == {jobs[0].receipt: None}
+    assert Sender(PoolTable(engine), target).send_commit(jobs)[jobs[0].receipt].enqueued.id == jobs[0].id
+    assert run_order(redis_url) == list(range(121))
+
+
+def test_relays_at_the_same_time_store_each_job_once_and_the_last_debounce_wins(engine, target, leave, client):
+    debounced = note.using(unique="only", debounce=60)
+    jobs = leave(*map(note.job, range(5)), debounced.job(7), debounced.job(8))
+    rows = PoolTable(engine).read_page(0)
+    relay(engine, target)
+    client.delete(jobs[0].id, erase=True)
+
+    late = PoolTable(engine)
+    late.read_page = lambda _: rows[:-1]  # it has read the rows before the first relay deleted them
+    Sender(late, target, is_worker=True).relay()
+
+    assert stored(client) == [1, 2, 3, 4, 8]
+
+
+@pytest.mark.anyio
+async def test_worker_reports_the_wait_and_logs_an_unreadable_database_once(engine, leave, client, monkeypatch):
+    monkeypatch.setattr(pending_jobs_relay, "RELAY_EVERY_S", 0.01)
+    monkeypatch.setattr(relays, "_added", [])
+    failures, metrics = [], WorkerMetrics()
+    relays.add_relay("broken", lambda _: failures.append(1) or 1 / 0)
+    relay_from(engine)
+    leave(note.job(1), age_s=90, redis=OTHER)
+    exposition = Exposition(metrics, LoopHeartbeats(), lambda: Gauges(slots=1, degraded=False, lease_s=1))
+
+    def read_wait_s():
+        return float(re.search(rb"^leaseforge_pending_jobs_wait_seconds (.*)", exposition.text(), re.MULTILINE)[1])
+
+    with capture_logs() as logs:
+        loop = asyncio.create_task(pending_jobs_relay.PendingJobsRelay(client.store, metrics).run())
+        await eventually(lambda: read_wait_s() >= 90 and len(failures) > 2)
+        PoolTable(engine).execute("DELETE FROM leaseforge_pending_jobs")
+        await eventually(lambda: read_wait_s() == 0)
+        loop.cancel()
+        await eventually(lambda: all(thread.name != "relay" for thread in threading.enumerate()))
+
+    assert [(line["event"], line["database"]) for line in logs] == [("pending_jobs_unreadable", "broken")]

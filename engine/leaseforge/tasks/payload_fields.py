@@ -73,7 +73,7 @@ def trace_argument(function: object, names: Sequence[str]) -> list[str] | None:
     return path if is_independent else None
 
 
-def _trace(function: object, reads: list[str], /, *args: object, **kwargs: object) -> list[str] | None:
+def _trace(function: object, reads: list[str], /, *args: Any, **kwargs: Any) -> list[str] | None:
     """Returns the path of the probe that the function returns.
 
     It calls a copy that has no globals, builtins or closure, and so no effects.

@@ -160,7 +160,7 @@ def test_parameter_with_a_sentinel_can_be_passed_and_left_out(annotation):
 
     for value in (None, date(2000, 1, 2)):
         assert run_task(update.job(birthday=value)).result == repr(value)
-    assert run_task(update.job()).result == "UNCHANGED"
+    assert run_task(update.job()).result == run_task(update.job(UNCHANGED)).result == "UNCHANGED"
     assert run_task(update, {"birthday": None}).result == "None"
 
 

@@ -8,6 +8,7 @@ reader compares the mark with its current annotation, so the right annotation ma
 import sys
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from copy import copy
 from functools import lru_cache
 from typing import Any, Self, TypeVar
 
@@ -26,6 +27,7 @@ from leaseforge.model.round_trip import (
     find_record_bases,
     format_path,
     is_converted_again,
+    is_equal,
 )
 from leaseforge.model.stored_classes import StoredClass, find_loaded_class, find_storable_class, name_class, short_name
 
@@ -35,7 +37,7 @@ MAX_RESULT_TYPES_BYTES = 64
 _MAX_PARTS = 16
 _MAX_PARTS_OF_CLASS = 4
 _EXACT_TYPES = (str, int, bool, type(None))
-_JSON_TYPES = SIMPLE_TYPES | {dict, list, tuple}
+JSON_TYPES = SIMPLE_TYPES | {dict, list, tuple}
 
 
 class ChangedValue(ValueError):
@@ -111,6 +113,8 @@ class ValueDecoder:
         self._is_missing = annotation is MISSING or (isinstance(annotation, TypeVar) and not annotation.__bound__)
         self.decode = create(Any if self._is_missing else annotation)
         self._annotation = Annotation(MISSING if self._is_missing else annotation, is_any_untyped=is_any_untyped)
+        self._can_convert = (parts := self._annotation).can_convert
+        self._can_change = parts.has_untyped_part or parts.has_validators or parts.has_records
         self._fix = fix
         self._create = create
 
@@ -121,15 +125,18 @@ class ValueDecoder:
 
         A task's result keeps the unset fields of its models, for readers over HTTP. If it is bytes, it is not JSON.
         """
-        cls = None if type(value) in _JSON_TYPES else self._find_class_to_keep(value)
-        if is_task_result and isinstance(value, BINARY_TYPES):
+        is_json = type(value) in JSON_TYPES
+        cls = None if is_json else self._find_class_to_keep(value)
+        if not is_json and is_task_result and isinstance(value, BINARY_TYPES):
             body = bytes(value)
         else:
-            body, _ = encode_value(value, None if cls or self._is_missing else self.decode, keeps_unset=is_task_result)
-        if len(body) > limit or (type(value) in _EXACT_TYPES and not self._annotation.can_convert):
+            body, _ = encode_value(value, None if cls or self._is_missing else self.decode, is_task_result)
+        if not self._can_change or len(body) > limit or (type(value) in _EXACT_TYPES and not self._can_convert):
             return body, ""
-        max_bytes = MAX_RESULT_TYPES_BYTES if is_task_result else MAX_TYPES_BYTES
-        mark = self._compare(value, body, max_bytes) or _Mark()
+        mark = self._compare(value, body, MAX_RESULT_TYPES_BYTES if is_task_result else MAX_TYPES_BYTES)
+        if cls is None and mark is _NONE:
+            return body, ""
+        mark = copy(mark or _NONE)
         if cls is not None:
             self._add_class(mark, cls, value, body)
         if is_task_result:  # its author keeps such fields from all readers
@@ -170,13 +177,14 @@ class ValueDecoder:
 
     def _compare(self, value: object, body: bytes, max_bytes: int = MAX_TYPES_BYTES) -> _Mark | None:
         """Returns what changes under the annotation, or None if the value does not fit it."""
-        annotation = self._annotation
-        if not (annotation.has_untyped_part or annotation.has_validators or annotation.has_records):
-            return _Mark()
+        if not self._can_change:
+            return _NONE
         try:
             decoded = self.decode(body)
-            if annotation.can_convert and is_converted_again(decoded, self.decode):
+            if self._can_convert and is_converted_again(decoded, self.decode):
                 return _Mark(more=True, revalidated=True)
+            if is_equal(value, decoded):
+                return _NONE
             return self._mark_differences(find_differences(value, decoded), max_bytes)
         except Exception:  # the reader reports it
             return None
@@ -297,7 +305,7 @@ class ValueDecoder:
         return "" if part is MISSING or short_name(type(part).__name__) == cls_name else type(part).__name__
 
     def _find_revalidated_class(self, value: object) -> str:
-        if self._annotation.can_convert and is_converted_again(value, self.decode):
+        if self._can_convert and is_converted_again(value, self.decode):
             return "the value"
         try:
             differences = find_differences(value, self.decode(encode_json(value)))

@@ -42,7 +42,7 @@ def _dump_unless_model(value: Any) -> Any:
 _encode_without_models = msgspec.json.Encoder(enc_hook=_dump_unless_model).encode
 
 
-def encode_value(value: Any, decode: Decode | None = None, *, keeps_unset: bool = False) -> tuple[bytes, bytes]:
+def encode_value(value: Any, decode: Decode | None, keeps_unset: bool) -> tuple[bytes, bytes]:
     """Returns the JSON to store, which lacks the unset fields of models, and the JSON with all fields.
 
     `decode` is that of the reader, if the writer knows it. Raises one of ENCODING_ERRORS.
@@ -57,9 +57,9 @@ def encode_value(value: Any, decode: Decode | None = None, *, keeps_unset: bool 
     return whole if keeps_unset else without_unset_fields(value, whole, decode), whole
 
 
-def check_finite(value: Any, body: bytes) -> None:
-    """Raises ValueError if the value has NaN or infinity, which `body`, its JSON, has as null."""
-    if body.find(b"null") < 0 or type(value) is msgspec.Raw:  # on bytes, `find` is faster than `in`
+def check_finite(value: Any) -> None:
+    """Raises ValueError if the value has NaN or infinity, which the encoder writes as null."""
+    if type(value) is msgspec.Raw:
         return
     pending = [msgspec.to_builtins(value, enc_hook=dump_model)]
     for item in pending:

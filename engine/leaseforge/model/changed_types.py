@@ -172,8 +172,9 @@ class ValueDecoder:
             mark.restored = None if left == _NONE else left
             argument = find_storable_class(find_part(value, left.types[0][1:])) if left.types else None
             filled = _decoder_of_class(cls, self._create, argument) if argument else None
-            if argument and filled and filled._compare(value, body) == _NONE:
-                whole.argument = name_class(argument)
+            with suppress(Exception):  # validators of the class can raise anything
+                if argument and filled and filled._compare(value, body) == _NONE and filled.decode(body) == value:
+                    whole.argument = name_class(argument)
 
     def _compare(self, value: object, body: bytes, max_bytes: int = MAX_TYPES_BYTES) -> _Mark | None:
         """Returns what changes under the annotation, or None if the value does not fit it."""

@@ -103,6 +103,10 @@ class Spam(Review):
     details: dict
 
 
+class Plan(BaseModel):
+    plan: str = "free"
+
+
 class Place(BaseModel):
     where: City | Village
     price: str | Decimal = ""
@@ -114,6 +118,7 @@ class Place(BaseModel):
     [
         (b"123", MISSING, b"123"),
         (Box(DAY), Box, Box(DAY)),
+        (Box({"key": Plan()}), MISSING, REFUSED),
         (Fraud(1), Review | None, Fraud(1)),
         (Fraud(1), Any, {"order": 1, "since": "2030-01-02"}),
         (Village(name="Ry"), City | Village, Village(name="Ry")),
@@ -217,7 +222,3 @@ def test_job_by_name_is_searched_and_matched_with_its_unset_fields():
     assert job.payload == b'{"where":{"name":"Ry"}}'
     assert digest_jobs([job], []) == [digest_job("find", whole)]
     assert with_search_tags(named_job("find", Plan()), {"find": ("plan",)}).search == ("plan:free",)
-
-
-class Plan(BaseModel):
-    plan: str = "free"

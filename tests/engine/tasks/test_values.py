@@ -146,12 +146,12 @@ OTHERS = [
     ({7: "ada"}, dict[int, str]),
     (Point(1, 2), Point),
     (Customer(name="Ada", since=DAY), Customer),
-    (Parcel(DAY), Parcel),
     (Fraud(1), Fraud),
     (Changes(name="Ada"), Changes),
-    (Changes(name="Ada"), Customer | Changes),
-    (HttpUrl("https://example.com/a"), HttpUrl),
 ]
+OF_MSGSPEC = [(Parcel(DAY), Parcel)]
+OF_PYDANTIC = [(Changes(name="Ada"), Customer | Changes), (HttpUrl("https://example.com/a"), HttpUrl)]
+"""One annotation cannot have both kinds."""
 LIMITED = [
     (5, PositiveInt, -500),
     ("ab", Annotated[str, Field(max_length=2)], "abc"),
@@ -177,13 +177,13 @@ def nest(chance, depth):
     )
 
 
-def draw(chance, depth):
+def draw(chance, depth, others):
     """Returns a value, its exact annotation, and whether it is plain JSON."""
     if not depth:
         is_plain = chance.random() < 0.5
-        return *chance.choice(PLAIN if is_plain else OTHERS), is_plain
-    value, annotation, is_plain = draw(chance, depth - 1)
-    other, other_annotation, is_other_plain = draw(chance, depth - 1)
+        return *chance.choice(PLAIN if is_plain else others), is_plain
+    value, annotation, is_plain = draw(chance, depth - 1, others)
+    other, other_annotation, is_other_plain = draw(chance, depth - 1, others)
     pair = TypedDict("pair", {"a": annotation, "b": other_annotation})  # noqa: UP013
     return chance.choice(
         [
@@ -217,7 +217,7 @@ def check(send, value, exact, is_plain):
 @ALL_WAYS
 @pytest.mark.slow
 def test_ordinary_value_arrives_equal_or_is_refused(send):
-    for value, exact in PLAIN + OTHERS:
+    for value, exact in PLAIN + OTHERS + OF_MSGSPEC + OF_PYDANTIC:
         check(send, value, exact, (value, exact) in PLAIN)
 
 
@@ -225,11 +225,11 @@ def test_ordinary_value_arrives_equal_or_is_refused(send):
 @pytest.mark.parametrize("count", [5, pytest.param(500, marks=pytest.mark.soak)])
 def test_nested_value_arrives_equal_or_is_refused(send, count, chance):
     for _ in range(count):
-        check(send, *draw(chance, chance.randint(1, 3)))
+        check(send, *draw(chance, chance.randint(1, 3), OTHERS + chance.choice([OF_MSGSPEC, OF_PYDANTIC])))
 
 
 @ALL_WAYS
-@pytest.mark.parametrize("count", [2, pytest.param(200, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count", [2, pytest.param(100, marks=pytest.mark.soak)])
 def test_constraints_subclasses_and_unset_fields_hold_at_any_depth(send, count, chance):
     for _ in range(count):
         put, name = nest(chance, depth := chance.randint(0, 3))

@@ -4,9 +4,11 @@ import json
 import sys
 
 import pytest
+import sentry_sdk  # noqa: F401 - the masking reads its options
 
 from leaseforge.common import redaction
 from leaseforge.model.json_depth import MAX_JSON_DEPTH
+from leaseforge.observability.sentry_masking import mask_event
 from leaseforge_console.job_detail.downloads import as_file
 from leaseforge_console.job_detail.json_text import restored, with_markers
 from leaseforge_console.payloads import show
@@ -40,7 +42,9 @@ def count_work(read, content):
 
     def count(frame, event, _):
         nonlocal work
-        if event == "call":
+        if event == "c_call":
+            work += 1
+        elif event == "call":
             work += 1 + (len(frame.f_locals[SCANNERS[frame.f_code]]) if frame.f_code in SCANNERS else 0)
 
     sys.setprofile(count)
@@ -69,3 +73,13 @@ def test_work_grows_with_the_size_of_the_input(reader, chance):
         content = draw_shape(chance)
 
         assert count_work(READERS[reader], content) <= MAX_WORK_PER_BYTE * len(content), content[-200:]
+
+
+def test_an_event_for_sentry_is_not_searched_once_for_each_secret(chance):
+    secrets = [chance.randbytes(5).hex() for _ in range(2000)]
+    payload = json.dumps([{"token": secret} for secret in secrets]).encode()
+    frame = {"vars": {f"row{number}": f"sent {secret}" for number, secret in enumerate(secrets)}}
+    event = {"exception": {"values": [{"stacktrace": {"frames": [frame]}}]}}
+
+    assert count_work(lambda content: mask_event(event, None, content), payload) <= MAX_WORK_PER_BYTE * len(payload)
+    assert set(frame["vars"].values()) == {"sent [masked]"}

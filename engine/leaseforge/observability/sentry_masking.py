@@ -1,6 +1,7 @@
 """Masks the secrets in the Sentry events of a job. Sentry's own filter reads only the names of variables."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from leaseforge.common.redaction import MASK, is_secret, item_name, redacted_text
@@ -14,6 +15,9 @@ _MAX_DEPTH = 10
 _MIN_SECRET_LENGTH = 6
 """A shorter value would also be found in harmless text."""
 
+type _Secrets = Mapping[str, set[str]]
+"""Secrets by their last characters, so that a text is not searched for each of thousands."""
+
 
 def mask_event(event: dict[str, Any], _hint: object, payload: bytes = b"") -> dict[str, Any]:
     """An event processor. A secret that the payload or a variable names is also masked where it has no such name."""
@@ -21,7 +25,9 @@ def mask_event(event: dict[str, Any], _hint: object, payload: bytes = b"") -> di
     stacks = list_stacks(event)
     frames = [frame for stack in stacks for frame in list_frames(stack)]
     found = _find_secrets("", [_read_payload(payload), *(frame.get("vars") for frame in frames)])
-    secrets = sorted(set(found), key=len, reverse=True)  # one may be a part of another
+    secrets: _Secrets = defaultdict(set)
+    for secret in found:
+        secrets[secret[-_MIN_SECRET_LENGTH:]].add(secret)
     for frame in frames:
         if frame.get("vars"):
             frame["vars"] = _mask("", frame["vars"], secrets)
@@ -61,7 +67,7 @@ def _name_items(list_name: str, items: Iterable[object]) -> Iterator[tuple[str, 
         previous = item.strip(_QUOTES) if isinstance(item, str) else None
 
 
-def _mask(name: str, value: object, secrets: Sequence[str], depth: int = 0) -> object:
+def _mask(name: str, value: object, secrets: _Secrets, depth: int = 0) -> object:
     if is_secret(name, value) or depth > _MAX_DEPTH:
         return MASK
     if isinstance(value, Mapping):
@@ -69,10 +75,16 @@ def _mask(name: str, value: object, secrets: Sequence[str], depth: int = 0) -> o
     if isinstance(value, list | tuple | set | frozenset):
         return [_mask(own_name, item, secrets, depth + 1) for own_name, item in _name_items("", value)]
     text = original = value if isinstance(value, str) else _describe(value)
-    for secret in secrets:
-        text = text.replace(secret, MASK)
-    text = redacted_text(text)
+    text = redacted_text(_replace_secrets(text, secrets) if secrets else text)
     return value if text == original else text
+
+
+def _replace_secrets(text: str, secrets: _Secrets) -> str:
+    ends = {text[start : start + _MIN_SECRET_LENGTH] for start in range(len(text))}
+    candidates = [secret for end in ends for secret in secrets.get(end, ())]
+    for secret in sorted(candidates, key=len, reverse=True):  # one may be a part of another
+        text = text.replace(secret, MASK)
+    return text
 
 
 def _describe(value: object) -> str:

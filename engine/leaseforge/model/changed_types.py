@@ -133,7 +133,7 @@ class ValueDecoder:
             body, _ = encode_value(value, None if cls or self._is_missing else self.decode, is_task_result)
         if not self._can_change or len(body) > limit or (type(value) in _EXACT_TYPES and not self._can_convert):
             return body, ""
-        mark = self._compare(value, body, MAX_RESULT_TYPES_BYTES if is_task_result else MAX_TYPES_BYTES)
+        mark = self.compare(value, body, MAX_RESULT_TYPES_BYTES if is_task_result else MAX_TYPES_BYTES)
         if cls is None and mark is _NONE:
             return body, ""
         mark = copy(mark or _NONE)
@@ -163,7 +163,7 @@ class ValueDecoder:
         mark.whole = whole = StoredClass.of(cls)
         if (own := _decoder_of_class(cls, self._create)) is None:
             return
-        if (left := own._compare(value, body)) is None:
+        if (left := own.compare(value, body)) is None:
             with suppress(Exception):  # a class can define any comparison
                 whole.constructed = is_model(cls) and (_construct(cls, body) == value) is True
         elif left != _NONE:
@@ -173,10 +173,10 @@ class ValueDecoder:
             argument = find_storable_class(find_part(value, left.types[0][1:])) if left.types else None
             filled = _decoder_of_class(cls, self._create, argument) if argument else None
             with suppress(Exception):  # validators of the class can raise anything
-                if argument and filled and filled._compare(value, body) == _NONE and filled.decode(body) == value:
+                if argument and filled and filled.compare(value, body) == _NONE and filled.decode(body) == value:
                     whole.argument = name_class(argument)
 
-    def _compare(self, value: object, body: bytes, max_bytes: int = MAX_TYPES_BYTES) -> _Mark | None:
+    def compare(self, value: object, body: bytes, max_bytes: int = MAX_TYPES_BYTES) -> _Mark | None:
         """Returns what changes under the annotation, or None if the value does not fit it."""
         if not self._can_change:
             return _NONE
@@ -264,7 +264,7 @@ class ValueDecoder:
         except Exception as error:  # validators of the class can raise anything
             problem = f"the {name} does not fit its class {cls.__name__} ({error}). Correct the class"
             raise ChangedValue(problem, self._decode_or_none(body), cls) from None
-        if problem := own._find_problem(value, mark, name, self._fix):
+        if problem := own.find_problem(value, mark, name, self._fix):
             raise ChangedValue(problem, value)
         return value
 
@@ -275,11 +275,12 @@ class ValueDecoder:
             return None
 
     def _check(self, value: object, mark: _Mark, name: str) -> Any:
-        if problem := self._find_problem(value, mark, name, self._fix):
+        if problem := self.find_problem(value, mark, name, self._fix):
             raise ChangedValue(problem, value)
         return value
 
-    def _find_problem(self, value: object, mark: _Mark, name: str, fix: str) -> str:
+    def find_problem(self, value: object, mark: _Mark, name: str, fix: str) -> str:
+        """Returns why a decoded value differs from the written one, or ''."""
         if mark.revalidated and (cls := self._find_revalidated_class(value)):
             return f"{cls} {REVALIDATED}"
         places = [(str(cls_name), path) for cls_name, *path in filter(None, mark.types)]

@@ -131,6 +131,8 @@ def find_mismatches(published: bytes, payload: bytes) -> list[Mismatch]:
         return found
     except TimeoutError:
         return [Mismatch((), "takes too long to check")]
+    except ImportError:  # an incomplete installation must not switch the check off
+        raise
     except Exception:  # a model can publish anything, such as a reference to another document
         return []
 

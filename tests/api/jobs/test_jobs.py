@@ -353,3 +353,13 @@ async def test_a_running_job_is_not_deleted(client: Client, admin: dict[str, str
     assert answer.status_code == 409
     running = (await client.get(f"/api/jobs/{claimed.id}", headers=admin)).json()
     assert (running["status"], running["lease"]["token"], running["worker"]) == ("running", claimed.fence, "tester")
+
+
+async def test_an_import_refuses_a_job_with_steps(client: Client, admin: dict[str, str]) -> None:
+    job = JOB | {"id": str(uuid.uuid4()), "queue": "mail"}
+
+    refused = await client.post("/api/jobs/import", json={"jobs": [job | {"has_steps": True}]}, headers=admin)
+    stored = await client.post("/api/jobs/import", json={"jobs": [job]}, headers=admin)
+
+    assert (refused.status_code, "jobs[0].has_steps" in refused.text) == (400, True)
+    assert stored.json()["results"][0]["outcome"] == "created"

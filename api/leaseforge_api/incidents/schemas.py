@@ -11,7 +11,7 @@ MAX_MUTE_S = 30 * 86_400
 
 
 class MuteRequest(Struct, frozen=True, forbid_unknown_fields=True):
-    """Without `seconds`, the mute lasts until the incident's count has doubled and grown by 10.
+    """Without `seconds`, the mute lasts until the incident's count has doubled and grown by 10, or it recurs.
 
     `known` marks expired jobs or retried failures as intended: the mute has no end, and `seconds` is ignored.
     """

@@ -17,6 +17,7 @@ REPEAT_DELAYS = tuple(timedelta(minutes=minutes) for minutes in (0, 15, 60, 240)
 """The least time between two alerts of an incident that no one has acknowledged, by its number of repeats."""
 MIN_GROWTH = 10
 _HAS_GROWN = "Its count has at least doubled."
+_HAS_RECURRED = "It has happened again."
 
 
 def advance(record: IncidentRecord, incident: Incident | None, now: datetime) -> IncidentRecord:
@@ -30,6 +31,8 @@ def advance(record: IncidentRecord, incident: Incident | None, now: datetime) ->
         return _recover(record, now)
     if _has_reached(incident, record.muted_until_count):
         record = replace(record, muted_until_count=None, due_reason=_HAS_GROWN)
+    elif record.muted_until_count and _has_new_event(record.incident, incident):
+        record = replace(record, muted_until_count=None, due_reason=_HAS_RECURRED)
     record = replace(
         record,
         incident=incident,
@@ -105,7 +108,7 @@ def _realert_if_due(before: IncidentRecord, record: IncidentRecord, now: datetim
         return realert(record, _HAS_GROWN, now)
     has_returned, has_new_event = before.cleared_at is not None, _has_new_event(before.incident, record.incident)
     if has_returned or has_new_event:
-        record = replace(record, due_reason="It has returned." if has_returned else "It has happened again.")
+        record = replace(record, due_reason="It has returned." if has_returned else _HAS_RECURRED)
     delay = REPEAT_DELAYS[min(record.repeats, len(REPEAT_DELAYS) - 1)]
     # A new event after a recovery is not flapping. For example, someone has dismissed the first lost worker.
     is_throttled = not (has_returned and has_new_event) and now - (record.realerted_at or record.opened_at) < delay

@@ -120,6 +120,15 @@ async def test_a_timed_mute_covers_the_growth_of_acknowledged_trouble(timeline):
     assert await timeline.find(replace(WORSE, count=2000)) == []
 
 
+@pytest.mark.parametrize(("body", "messages"), [({}, AGAIN), ({"seconds": 3600}, [])])
+async def test_a_new_event_ends_only_a_mute_without_a_time(timeline, body, messages):
+    await timeline.find(replace(WORSE, events=("first",)))
+    await timeline.act("mute", **body)
+
+    assert await timeline.find(replace(WORSE, events=("first",))) == []
+    assert await timeline.find(replace(WORSE, events=("first", "second"))) == messages
+
+
 async def test_old_events_that_move_into_a_full_list_send_no_alert(timeline):
     def with_events(first):
         return replace(WORSE, events=tuple(str(number) for number in range(first, first + MAX_EVENTS)))

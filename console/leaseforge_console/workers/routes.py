@@ -9,9 +9,9 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
 
+from leaseforge.features.leases.interrupted import list_interrupted_jobs
 from leaseforge.features.leases.running import read_running_jobs
 from leaseforge.features.statistics.releases import Release, list_releases
-from leaseforge.features.workers.crashes import list_interrupted_jobs
 from leaseforge.features.workers.leases import get_reported_leases
 from leaseforge.features.workers.model import Command, WorkerInfo, WorkerState
 from leaseforge.features.workers.queries import get_worker

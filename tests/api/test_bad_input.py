@@ -189,7 +189,7 @@ async def test_a_body_over_the_limit_is_refused_announced_or_not(
     assert announced.json()["type"] == "urn:leaseforge:problem:body-too-large"
 
 
-@pytest.mark.parametrize("key", ["", "x" * 257, "a\x7fb", "ü" * 129])
+@pytest.mark.parametrize("key", ["", "x" * 257, "ü" * 129])
 async def test_an_idempotency_key_has_bounds_too(key: str, client: Client, admin: dict[str, str]) -> None:
     headers = [(name.encode(), value.encode()) for name, value in (admin | {"Idempotency-Key": key}).items()]
 

@@ -1,9 +1,11 @@
 """Checks the texts that name something: ids, queues, types and keys."""
 
+import hashlib
 import re
 from collections.abc import Iterator
 from typing import cast
 
+from leaseforge.common.text import truncate
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.keys import SYSTEM
 from leaseforge.model.payloads import to_plain
@@ -34,6 +36,13 @@ def key_problems(field: str, value: object, max_bytes: int) -> list[FieldProblem
     if isinstance(value, str) and _CONTROL.search(value):
         problems.append(FieldProblem(field, "must not contain control characters"))
     return problems
+
+
+def shorten_name(text: str, max_bytes: int) -> str:
+    """Returns a valid name for any text: its start, and a hash of all of it. Stored jobs depend on this form."""
+    digest = hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()[:32]
+    start = "".join(each if each.isprintable() else " " for each in text[:max_bytes]).strip()
+    return f"{truncate(start, max_bytes - len(digest) - 1)}#{digest}"
 
 
 def _text_problems(field: str, value: object, max_bytes: int) -> Iterator[FieldProblem]:

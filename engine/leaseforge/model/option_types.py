@@ -12,7 +12,7 @@ from uuid import UUID
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_request import AUTO_DURABILITY, Durability, to_ms
-from leaseforge.model.names import is_job_id, key_problems, name_problems, queue_name_problem
+from leaseforge.model.names import is_job_id, key_problems, name_problems, queue_name_problem, shorten_name
 from leaseforge.model.payloads import to_plain
 
 
@@ -144,6 +144,16 @@ class Name(OptionType):
     @override
     def check(self, name: str, value: Any) -> list[FieldProblem]:
         return (name_problems if self.is_shown else key_problems)(name, value, self.max_bytes)
+
+
+class Key(Name):
+    """A name that programs build from their data. A long or unprintable one is stored in a short form."""
+
+    @override
+    def to_plain(self, value: Any) -> Any:
+        plain = to_plain(value)
+        needs_short_form = type(plain) is str and plain and self.check("key", plain)
+        return shorten_name(plain, self.max_bytes) if needs_short_form else plain
 
 
 @dataclass(frozen=True)

@@ -18,6 +18,7 @@ from leaseforge.model.option_types import (
     Flag,
     Formatted,
     JobId,
+    Key,
     Name,
     Number,
     OptionType,
@@ -54,7 +55,7 @@ def _table(**rows: Option) -> frozendict[str, Option]:
     return frozendict({name: complete(name, row) for name, row in rows.items()})
 
 
-_KEY = Name(limits.MAX_KEY_BYTES)
+_KEY = Key(limits.MAX_KEY_BYTES)
 OPTIONS = _table(
     queue=Option(QueueName(), "The queue of the job."),
     priority=Option(Whole(limits.MIN_PRIORITY, limits.MAX_PRIORITY), "Higher runs first."),
@@ -109,9 +110,9 @@ OPTIONS = _table(
     tags=Option(Tags(), "Labels to search by."),
     durability=Option(DurabilityChoice(), "Where the job must be stored before the request is answered."),
     id=Option(JobId()),
-    idempotency_key=Option(Name(limits.MAX_KEY_BYTES, is_shown=False)),
+    idempotency_key=Option(Key(limits.MAX_KEY_BYTES, is_shown=False)),
     content_type=Option(Name(limits.MAX_CONTENT_TYPE_BYTES)),
-    created_by=Option(_KEY),
+    created_by=Option(Name(limits.MAX_KEY_BYTES)),
     traceparent=Option(Formatted(is_traceparent, "a W3C traceparent")),
     tracestate=Option(Formatted(is_tracestate, f"a W3C tracestate of at most {limits.MAX_TRACESTATE_BYTES} bytes")),
 )

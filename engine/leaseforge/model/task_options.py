@@ -13,8 +13,6 @@ import msgspec
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_request import NewJob, copy_job
-from leaseforge.model.limits import MAX_KEY_BYTES
-from leaseforge.model.names import name_problems
 from leaseforge.model.options import OPTIONS, find_conflicts, to_fields, without_options
 from leaseforge.model.validation import list_options, set_options
 
@@ -75,6 +73,8 @@ class TaskOptions(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=Tr
     expires_ms: int | None = None
     expires_at: datetime | None = None
     has_max_attempts: bool = False
+    has_priority: bool = False
+    """True if the task sets its priority, even to 0."""
     allowed_queues: tuple[str, ...] = ()
     """The patterns of the worker's guards that allow the task in other queues."""
 
@@ -103,7 +103,8 @@ DECLARED_OPTIONS = frozenset(_PUBLISHED) - {"queue", "priority"}
 @lru_cache(maxsize=1024)
 def _list_declared(task: TaskOptions) -> frozendict[str, Any]:
     values = ((name, getattr(task, _PUBLISHED[name])) for name in _PUBLISHED if name != "queue")
-    return frozendict({name: value for name, value in values if value or (name == "cost" and value == 0)})
+    has_zero = {"cost": task.cost == 0, "priority": task.has_priority}
+    return frozendict({name: value for name, value in values if value or has_zero.get(name)})
 
 
 class VersionState(IntEnum):
@@ -296,8 +297,9 @@ def _compute_for_payload(
     value = declared[name].read(job.full_payload or job.payload) if compute is None else compute(name)
     if name == "cost":
         return value
-    value = str(value) if type(value) in (int, UUID) else value
-    return None if name_problems(name, value, MAX_KEY_BYTES) else value
+    key_type = OPTIONS[name].type
+    value = key_type.to_plain(str(value) if type(value) in (int, UUID) else value)
+    return None if key_type.check(name, value) else value
 
 
 def _describe_missing(job_type: str, function: Computed | None, *, is_in_worker: bool) -> str:

@@ -133,7 +133,6 @@ async def test_all_mistakes_are_shown_at_once_and_the_input_stays(operator: Visi
         max_attempts="99999999",
         timeout="-1",
         tags=",".join(f"t{number}" for number in range(20)),
-        unique_key="k" * 300,
     )
 
     page = words(answer.text)
@@ -145,7 +144,6 @@ async def test_all_mistakes_are_shown_at_once_and_the_input_stays(operator: Visi
         "Must be a date and time, such as 2030-01-31 06:00.",
         "Must be a whole number from 0 to 10,000.",
         "Must have at most 16 items.",
-        "Must be at most 256 bytes.",
         "Must not be empty.",
     ):
         assert told in page

@@ -29,6 +29,7 @@ UNSEEN = (
 )
 NO_DURATIONS = ("5", True, math.nan, math.inf)
 NO_NAMES = ("a\x00b", "a\u200bb", "x" * 257, 7)
+ANY_TEXTS = ("k" * 256, "k" * 257, "a\x00b", "a\tb", "a\u200bb", "\ud800")
 
 RULES = {
     # option: (accepted values, refused values)
@@ -44,11 +45,11 @@ RULES = {
     "retry_delay": ([0, 30 * DAY], [-1, 30 * DAY + 1]),
     "max_retry_delay": ([0, 30 * DAY], [-1, 30 * DAY + 1]),
     "keep_result": ([1, 365 * DAY], [0.5, 365 * DAY + 1]),
-    "key": (["k" * 256, *WRITTEN], NO_NAMES),
+    "key": ([*ANY_TEXTS, *WRITTEN], [7]),
     "key_limit": ([1, 1_000_000], [0, 1_000_001, "1"]),
     "ordered": ([True, False], ["yes", 1]),
     "cost": ([0, 2.5, Decimal(3), 10**9], [-1, 10**9 + 1, 10**400, math.nan, Decimal("sNaN"), "5", True]),
-    "unique": (["k" * 256, False], NO_NAMES),
+    "unique": ([*ANY_TEXTS, False], [7]),
     "unique_for": ([1, 30 * DAY], [0.5, 30 * DAY + 1]),
     "debounce": ([0.001, 30 * DAY], [0, 30 * DAY + 1]),
     "debounce_for": ([60, 365 * DAY], [0, 365 * DAY + 1]),
@@ -60,7 +61,7 @@ RULES = {
     ),
     "durability": (["auto", "local", "replicated", "journal"], ["wild", "", 7]),
     "id": ([uuid.UUID(int=0), str(uuid.UUID(int=0))], ["", "7", str(uuid.UUID(int=10)).upper(), "a" * 32, "x" * 36, 7]),
-    "idempotency_key": (["k" * 256, "schlüssel {}", "\u202e\x85\u200b"], ["", "a\tb", "k" * 257, 7]),
+    "idempotency_key": ([*ANY_TEXTS, "schlüssel {}", "\u202e\x85\u200b"], ["", 7]),
     "content_type": (["text/plain; charset=utf-8"], ["text\r\nx", "a\u200bb", "x" * 65, 7]),
     "created_by": (["ops@example.com"], ["", *NO_NAMES]),
     "traceparent": ([TRACEPARENT], ["", "00-zz", TRACEPARENT.upper(), TRACEPARENT + "-x", 7]),

@@ -73,7 +73,7 @@ def test_none_that_removes_a_declared_key_warns_once():
     assert rebuild.job(7, unique=None).unique_key == "rebuild:7"
 
 
-@pytest.mark.parametrize("shop", [None, "", "x" * 256])
+@pytest.mark.parametrize("shop", [None, ""])
 def test_invalid_result_of_the_function_is_refused(shop):
     with pytest.raises(BadInput, match="unique"):
         reindex.job(shop)

@@ -22,6 +22,7 @@ RELAY_EVERY_S = 5
 """A relay also leaves younger rows to the process that wrote them."""
 ADOPT_AFTER_S = 30
 """A row for another address waits this long for the workers of that Redis."""
+_REPORT_EVERY_S = 60
 _BEHIND = "it waits for an earlier job of its key"
 _log = logging.getLogger("leaseforge")
 _committed_types: set[str] = set()
@@ -119,9 +120,15 @@ class Sender:
             after_id = rows[-1].id
         if oldest is None:
             return None
-        age_s, cause = now - oldest.created_at, self._causes[oldest.receipt]
-        _log.error("row %d of the table %s has waited for %d s: %s", oldest.id, TABLE_NAME, age_s, cause)
+        self._report(oldest)
         return oldest.created_at
+
+    def _report(self, row: Row) -> None:
+        state, now = self._table.state, time.monotonic()
+        if state.reported_at is None or now - state.reported_at >= _REPORT_EVERY_S:
+            state.reported_at = now
+            age_s, cause = time.time() - row.created_at, self._causes[row.receipt]
+            _log.error("row %d of the table %s has waited for %d s: %s", row.id, TABLE_NAME, age_s, cause)
 
     def _decode(self, rows: Iterable[Row]) -> list[_Entry]:
         """Returns the rows that this process may send."""

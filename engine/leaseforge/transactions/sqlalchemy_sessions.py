@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import sys
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -182,9 +182,9 @@ def _mark_committed(session: Session) -> None:
 @event.listens_for(Session, "after_transaction_end")
 def _release_jobs(session: Session, transaction: SessionTransaction) -> None:
     jobs = _pending.pop(transaction, None)
-    uses: Mapping[Connection, _Use] = _connections.pop(transaction, None) or {}
     if jobs is None or transaction not in _committed:
         return
+    uses = dict(_connections.get(transaction, ()))
     if transaction.nested:
         _list_jobs(_innermost_transaction(session)).unwritten += jobs.unwritten
         return

@@ -37,6 +37,8 @@ class TableState:
     is_new: bool = False
     """A transaction has created the table, and may still roll back."""
     relayed_at: float | None = None
+    reported_at: float | None = None
+    """When a relay has last logged a row that stays."""
     logged_codes: set[object] = field(default_factory=set)
 
 

@@ -114,9 +114,10 @@ def test_row_that_cannot_be_sent_holds_back_only_its_key(engine, target, leave, 
     leave(ordered.using(key="bob").job(5), ordered.using(key="eve").job(6))
 
     assert relay(engine, target)
+    assert relay(engine, target)
 
     assert stored(client) == [3, 6]
-    assert "its job is unreadable" in caplog.text
+    assert caplog.text.count("its job is unreadable") == 1
 
 
 def test_outage_of_one_queue_does_not_hold_back_the_others(engine, target, leave, client):

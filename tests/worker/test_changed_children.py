@@ -12,6 +12,7 @@ from pydantic import BaseModel, Field
 from leaseforge import AsyncClient, Client, JobFailed, PermanentFailure, Steps, current_context, named_job, task
 from leaseforge.model.steps import Child
 from leaseforge.model.validation import new_job
+from leaseforge.tasks.child_matching import ChildJobs
 from leaseforge.tasks.step_children import open_wait
 from leaseforge.testing import run_task
 from leaseforge.testing.task_runner import build_claim
@@ -53,7 +54,7 @@ def inside_a_task(create):
 
 
 def children(job, earlier=()):
-    return open_wait("pay", [job], 60, PARENT, earlier, "code", is_call=True).wait.children
+    return open_wait("pay", ChildJobs([job], is_call=True), 60, PARENT, earlier).wait.children
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,6 @@
 import asyncio
 import uuid
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 
@@ -11,9 +10,7 @@ import msgspec
 import pytest
 from pydantic import BaseModel
 
-from leaseforge import AsyncSteps, Client, PermanentFailure, Steps, Worker, current_context, named_job, task
-from leaseforge.model.steps import Child
-from leaseforge.tasks.child_matching import describe_items, digest_job, match_children
+from leaseforge import AsyncSteps, Client, PermanentFailure, Steps, Worker, current_context, task
 from leaseforge.testing import EagerClient, run_task
 from tests.support import eventually_sync
 
@@ -29,147 +26,130 @@ def client(redis_url):
 # The children of `map`
 
 
-def match(first, later, *, is_deployed=False, has_items=True):
-    """Returns the position of the child that each later payload gets, or None."""
-    jobs = [named_job("invoice", payload) for payload in first]
-    items = describe_items(jobs, "old") if has_items else ""
-    children = [Child(str(n), "q", digest=digest_job(job.type, job.payload), items=items) for n, job in enumerate(jobs)]
-    later_jobs = [named_job("invoice", payload) for payload in later]
-    return [child and int(child.id) for child in match_children(children, later_jobs, "new" if is_deployed else "old")]
+@dataclass
+class Invoice:
+    name: str
 
 
-@pytest.mark.parametrize("is_deployed", [False, True])
-@pytest.mark.parametrize(
-    ("first", "later"),
-    [
-        (lambda name: {"name": name}, lambda name: {"name": name, "tax": len(name)}),
-        (lambda name: {"name": name, "model": "small"}, lambda name: {"name": name, "model": "large"}),
-        (lambda name: {"name": name, "draft": True}, lambda name: {"name": name}),
-        (lambda name: {"to": {"name": name}}, lambda name: {"to": {"name": name, "zip": ""}}),
-        (lambda name: {"lines": [{"name": name}]}, lambda name: {"lines": [{"name": name, "tax": 0}]}),
-        (lambda name: f"Summarise:\n{name}", lambda name: f"Write a summary of {name} in French"),
-    ],
-    ids=["new argument", "shared value", "removed argument", "new field", "new field in a list", "edited prompt"],
-)
-def test_item_keeps_its_child_when_all_jobs_change_and_move(first, later, is_deployed):
-    assert match(map(first, NAMES), map(later, reversed(NAMES)), is_deployed=is_deployed) == [2, 1, 0]
+@task
+def invoice(name: str, note: str = "") -> Invoice:
+    return Invoice(name)
+
+
+def listed(names, note=""):
+    return [invoice.job(name, note) for name in names]
+
+
+def keyed(names):
+    return {name: invoice.job(name, str(uuid.uuid4())) for name in names}
+
+
+ADA, BOB, CYD = map(Invoice, NAMES)
+BY_NAME = {"ada": ADA, "bob": BOB, "cyd": CYD}
 
 
 @pytest.mark.parametrize(
-    ("later", "options", "expected"),
+    ("first", "later", "expected"),
     [
-        (["dan", "eve", "fay"], {}, [None, None, None]),
-        (["ada", "dan", "cyd"], {}, [0, None, 2]),
-        (["ada", "dan", "cyd"], {"is_deployed": True}, [0, None, 2]),
-        (["ada", "dan", "cyd"], {"has_items": False}, [0, None, 2]),
-        (["ADA", "BOB", "CYD"], {"is_deployed": True}, [0, 1, 2]),
-        (["ADA", "BOB", "CYD"], {"has_items": False}, [0, 1, 2]),
+        (listed(NAMES), listed(NAMES[::-1]), [CYD, BOB, ADA]),
+        (listed(NAMES), listed(["dan", "eve", "fay"]), "dict(enumerate(jobs))"),
+        (listed(NAMES, "acme"), listed(NAMES, "globex"), "dict(enumerate(jobs))"),
+        (listed(["ada"]), listed(["dan"]), "dict(enumerate(jobs))"),
+        (keyed(NAMES), keyed(NAMES[::-1]), BY_NAME),
+        (keyed(NAMES), keyed(["dan"]), BY_NAME),
+        (keyed(NAMES), {}, BY_NAME),
+        ({}, keyed(NAMES), {}),
+        (listed(NAMES), dict(zip("xyz", listed(NAMES[::-1]), strict=True)), {"x": CYD, "y": BOB, "z": ADA}),
+        (listed(NAMES), dict(enumerate(listed(NAMES, "new"))), {0: ADA, 1: BOB, 2: CYD}),
+        (listed(NAMES), keyed(NAMES), "dict(enumerate(jobs))"),
+        (listed(NAMES), {}, "started 3 jobs, and now has 0"),
+        ({(1, 2): invoice.job("ada")}, None, "strings or integers as keys, not tuple"),
+        ({True: invoice.job("ada")}, None, "strings or integers as keys, not bool"),
+        ({"\ud800": invoice.job("ada")}, None, "valid Unicode"),
+        ({2**64: invoice.job("ada")}, None, "64 bits"),
     ],
 )
-def test_positions_count_only_if_a_deploy_may_have_rewritten_all_jobs(later, options, expected):
-    assert match(NAMES, later, **options) == expected
+def test_later_attempt_gets_the_results_of_equal_jobs_or_of_the_stored_keys(first, later, expected):
+    returned = []
 
-
-@pytest.mark.parametrize(
-    ("first", "later"),
-    [
-        ([{"name": "ada"}], [{"name": "dan"}]),
-        ([{"ada": 1}, {"bob": 1}], [{"dan": 1}, {"eve": 1}]),
-        ([{"n": 0, "name": "ada"}, {"n": 1, "name": "bob"}], [{"n": 0, "name": "bob"}, {"n": 1, "name": "ada"}]),
-        ([{"ids": [1, 2]}, {"ids": []}], [{"ids": [3]}, {"ids": [4]}]),
-        ([{f"{n}.{key}": 1 for key in range(90)} for n in range(3)], [{}, {}, {}]),
-        ([b"\xff", b"\xfe"], [b"\xfd", b"\xfc"]),
-    ],
-    ids=["one job", "names as keys", "counter", "lists", "many fields", "bytes"],
-)
-def test_other_items_get_no_child(first, later):
-    assert match(first, later) == [None] * len(later)
-
-
-@pytest.mark.parametrize("names", [NAMES, ["ada"]], ids=["three jobs", "one job"])
-@pytest.mark.parametrize(
-    "stamp",
-    [
-        lambda time: time,
-        lambda time: time.replace(tzinfo=None),
-        lambda time: time.astimezone().replace(tzinfo=None),
-        lambda time: time.timestamp(),
-        lambda time: [{"at": time}],
-    ],
-    ids=["aware", "naive UTC", "naive local", "seconds", "in a list"],
-)
-def test_current_time_is_no_part_of_an_item(stamp, names):
-    def build(names, seconds):
-        start = datetime.now(UTC) + timedelta(seconds=seconds)
-        return [{"name": name, "at": stamp(start + timedelta(seconds=n))} for n, name in enumerate(names)]
-
-    assert match(build(names, -5), build(names[::-1], 3600)) == list(range(len(names)))[::-1]
-    assert match(build(names, -5), build(map(str.upper, names), 3600)) == [None] * len(names)
-    assert match(build(names, -3600), build(names, -5)) == [None] * len(names)
-
-
-def test_current_time_is_the_item_if_nothing_else_differs():
-    now = datetime.now(UTC)
-    first, later = ([{"shop": "acme", "second": now - timedelta(seconds=n)} for n in ns] for ns in ((3, 4), (1, 2)))
-
-    assert match(first, later) == [None, None]
-
-
-def test_map_with_random_ids_fails_in_its_first_test_and_names_the_field():
     @task
     def parent() -> None:
-        Steps().map("m", [named_job("ship", {"order": {"id": uuid.uuid4()}, "tax": 1}) for _ in range(2)])
+        returned.append(Steps().map("m", first if current_context().attempt == 1 else later))
 
-    message = run_task(parent.job(), steps={"m": [None, None]}).error.message
+    outcome = run_task(parent.job(), steps={"m": BY_NAME if isinstance(first, dict) else [ADA, BOB, CYD][: len(first)]})
 
-    assert "has other jobs than it started (compared by 'order.id')" in message
-    assert "create random values and times in a step" in message
-
-
-def test_stored_digests_stay_the_same():
-    jobs = [named_job("invoice", {"text": f"Bill {name}", "tax": 1}) for name in NAMES[:2]]
-
-    assert describe_items(jobs, "code") == '["code",[["text"]],["2a614cac9d62a3e6","8af79dbba734698b"]]'
+    if isinstance(expected, str):
+        assert (outcome.reason, expected in outcome.error.message) == ("bad_step", True)
+    else:
+        assert repr(returned) == repr([expected])
 
 
-@task
-def invoice(name: str, tax: int = 0) -> str:
-    return f"invoice of {name}"
-
-
-def build_invoices(change):
-    if current_context().attempt == 1:
-        return [invoice.job(name) for name in NAMES]
-    if change == "items":
-        return [invoice.job(name) for name in ("dan", "eve", "fay")]
-    return [invoice.job(name, tax=19) for name in reversed(NAMES)]
+def build_invoices(form):
+    names = NAMES if current_context().attempt == 1 else ["dan", "eve", "fay"]
+    return listed(names) if form == "list" else keyed(names) | {7: invoice.job("seven")}
 
 
 @task
-def bill(change: str) -> list[str]:
-    return Steps().map("invoices", build_invoices(change))
+def bill(form: str) -> str:
+    return repr(Steps().map("invoices", build_invoices(form)))
 
 
 @task
-async def bill_async(change: str) -> list[str]:
-    return await AsyncSteps().map("invoices", build_invoices(change))
+async def bill_async(form: str) -> str:
+    return repr(await AsyncSteps().map("invoices", build_invoices(form)))
 
 
 @task(isolate=True)
-def bill_isolated(change: str) -> list[str]:
-    return bill(change)
+def bill_isolated(form: str) -> str:
+    return bill(form)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("parent", [bill, bill_async, bill_isolated], ids=lambda parent: parent.name)
 def test_map_returns_the_results_of_its_own_items_or_none(client, redis_url, parent):
-    replaced, changed = client.enqueue_many([parent.job("items"), parent.job("arguments")])
+    with_list, with_keys = client.enqueue_many([parent.job("list"), parent.job("dictionary")])
 
     Worker([parent, invoice], redis_url=redis_url).run_until_idle(timeout=60)
 
-    assert client.result(changed, timeout=0) == ["invoice of cyd", "invoice of bob", "invoice of ada"]
-    assert client.job(replaced).reason == "bad_step"
-    assert "has other jobs than it started" in client.job(replaced).error.message
+    assert client.result(with_keys, timeout=0) == repr(BY_NAME | {7: Invoice("seven")})
+    assert [child.key for child in client.steps(with_keys)[0].children] == [*NAMES, 7]
+    assert client.job(with_list).reason == "bad_step"
+    assert "has other jobs than it started" in client.job(with_list).error.message
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("later", "payload", "expected", "runs"),
+    [
+        (["bob", "ada"], None, ["bob", "ada"], ["ada", "bob", "bob"]),
+        (["bob", "cyd"], None, ["ada", "bob", "cyd"], ["ada", "bob", "bob", "cyd"]),
+        ([], None, ["ada"], ["ada", "bob"]),
+        (["ada"], {"shop": "new"}, ["ada"], ["ada", "ada", "bob"]),
+    ],
+    ids=["same keys", "only open work", "no keys", "new payload"],
+)
+def test_retry_of_a_dictionary_matches_by_key(client, redis_url, later, payload, expected, runs):
+    names, sent = ["ada", "bob"], []
+
+    @task
+    def send(name: str, token: uuid.UUID) -> str:
+        sent.append(name)
+        if name == "bob" and names is not later:
+            raise PermanentFailure("no such customer")
+        return name
+
+    @task
+    def parent(shop: str) -> list[tuple[str, str]]:
+        return list(Steps().map("send", {name: send.job(name, uuid.uuid4()) for name in names}).items())
+
+    with Worker([parent, send], redis_url=redis_url) as worker:
+        job = client.enqueue(parent.job("old"))
+        worker.run_until_idle()
+        names = later
+        client.retry(job, **({"payload": payload} if payload else {}))
+        worker.run_until_idle()
+
+    assert (client.result(job, timeout=0), sorted(sent)) == ([(name, name) for name in expected], runs)
 
 
 @pytest.mark.slow

@@ -1,74 +1,82 @@
-"""Finds the child that belongs to each job of `map` or `call`, when a later attempt builds the jobs again.
+"""Finds the child of each job of `map` or `call`, when a later attempt builds the jobs again.
 
-A deploy may change every job of a list. So a wait also stores the *item* of each job: the values in which it differs
-from the other jobs. Redis keeps the digests of jobs and items, so every release must compute the same ones.
+A list matches equal jobs, a dictionary its keys, and `call` its name. Redis keeps the digests of jobs, so every release
+must compute the same ones.
 """
 
-import inspect
-import sys
-from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime, timedelta
-from functools import cache
+from collections import defaultdict, deque
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from hashlib import sha256
-from itertools import takewhile
+from itertools import islice
 from typing import Any
-
-import msgspec
 
 from leaseforge.model import payloads
 from leaseforge.model.jobs import NewJob
-from leaseforge.model.steps import Child
-
-_MAX_FIELDS = 200
-"""With more fields, the whole payload is the item."""
-_MAX_KEYS = 100
-"""An object with more keys holds data, not fields, so it counts as one value."""
-_MAX_CLOCK_AGE = timedelta(minutes=1)
-"""A time this close to now counts as read from the clock."""
-_Path = tuple[str, ...]
+from leaseforge.model.steps import MAX_CHILD_KEY_BYTES, MAX_CHILDREN, Child, ChildKey
+from leaseforge.tasks.step_values import BadStep
 
 
-class _Items(msgspec.Struct, array_like=True):
-    """The digest of the parent's module, the fields that tell the jobs apart, and the digest of each job's item."""
+@dataclass(frozen=True, slots=True)
+class ChildJobs:
+    """The jobs that one attempt passes to `map` or `call`. Only a dictionary has `keys`."""
 
-    code: str
-    fields: list[_Path]
-    digests: list[str]
+    jobs: Sequence[NewJob]
+    keys: Sequence[ChildKey] | None = None
+    is_call: bool = False
+
+    def check(self) -> None:
+        """Raises BadStep for a wrong job or key."""
+        for job in self.jobs:
+            if not isinstance(job, NewJob):
+                raise BadStep(f"needs jobs, not {type(job).__name__}: create them with `your_task.job(...)`")
+        for key in self.keys or ():
+            if type(key) not in (str, int):
+                raise BadStep(f"needs strings or integers as keys, not {type(key).__name__}: convert them with `str`")
+            if not _is_storable(key):
+                raise BadStep(f"needs keys of at most 64 bits, or {MAX_CHILD_KEY_BYTES:,} bytes of valid Unicode")
 
 
-_ITEMS = msgspec.json.Decoder(_Items)
+def _is_storable(key: ChildKey) -> bool:
+    if isinstance(key, int):
+        return -(2**63) <= key < 2**64
+    return key.encode(errors="ignore")[:MAX_CHILD_KEY_BYTES].decode(errors="ignore") == key
 
 
-def match_children(children: Sequence[Child], jobs: Sequence[NewJob], code: str) -> Sequence[Child | None]:
-    """Returns the child of each job, or None. `code` is the digest of the parent's module."""
-    if len(children) == len(jobs) == 1 and not children[0].items:  # the name identifies the job of `call`
-        return children
-    matches = match_equal_jobs(children, jobs)
-    if all(matches) or not children:
+def list_jobs(jobs: Any) -> ChildJobs:
+    """Reads the argument of `map`. It stops after one job too many, because a generator may be endless."""
+    if isinstance(jobs, Mapping):
+        return ChildJobs(list(jobs.values()), [payloads.to_plain(key) for key in jobs])
+    return ChildJobs(list(islice(jobs, MAX_CHILDREN + 1)))
+
+
+def has_keys(children: Sequence[Child]) -> bool:
+    """Returns whether a dictionary has started these children."""
+    return all(child.key is not None for child in children)
+
+
+def match_children(children: Sequence[Child], given: ChildJobs) -> Sequence[Child | None]:
+    """Returns the child of each job, or None."""
+    if given.keys is not None and has_keys(children):
+        by_key = {child.key: child for child in children}
+        return [by_key.get(key) for key in given.keys]
+    matches = match_equal_jobs(children, given.jobs)
+    if all(matches) or len(children) != len(given.jobs):
         return matches
-    items = _ITEMS.decode(children[0].items) if children[0].items else None
-    if items is not None:
-        taken = {child.id for child in matches if child}
-        unused = [pair for pair in zip(children, items.digests, strict=True) if pair[0].id not in taken]
-        digests = _digest_items(jobs, [_read_payload(job) for job in jobs], items.fields)
-        by_item = _match_digests(unused, [digest for digest, match in zip(digests, matches, strict=True) if not match])
-        matches = [match or next(by_item) for match in matches]
-    # A stored map can lack `items`.
-    is_rewritten = items is None or items.code != code
-    return children if is_rewritten and not any(matches) and len(children) == len(jobs) else matches
+    # A record without `digests` has only the order of its children.
+    if given.is_call or not children[0].digest:
+        return children
+    if given.keys is not None and set(given.keys) == set(range(len(children))):
+        return [children[int(key)] for key in given.keys]
+    return matches
 
 
 def match_equal_jobs(children: Sequence[Child], jobs: Sequence[NewJob]) -> list[Child | None]:
-    """Returns the child with the same type and payload for each job, or None."""
-    return list(_match_digests([(child, child.digest) for child in children], digest_jobs(jobs, children)))
-
-
-def _match_digests(children: Sequence[tuple[Child, str]], digests: Sequence[str]) -> Iterator[Child | None]:
-    """Equal jobs take their children in order."""
-    by_digest: dict[str, list[Child]] = {}
-    for child, digest in children:
-        by_digest.setdefault(digest, []).append(child)
-    return (by_digest[digest].pop(0) if by_digest.get(digest) else None for digest in digests)
+    """Returns the child with the same type and payload for each job, or None. Equal jobs take theirs in order."""
+    by_digest: dict[str, deque[Child]] = defaultdict(deque)
+    for child in children:
+        by_digest[child.digest].append(child)
+    return [by_digest[digest].popleft() if by_digest[digest] else None for digest in digest_jobs(jobs, children)]
 
 
 def digest_jobs(jobs: Sequence[NewJob], children: Sequence[Child]) -> list[str]:
@@ -85,93 +93,3 @@ def digest_jobs(jobs: Sequence[NewJob], children: Sequence[Child]) -> list[str]:
 def digest_job(job_type: str, payload: bytes) -> str:
     """Identifies a type and a payload, whatever the order of its keys."""
     return sha256(job_type.encode() + b" " + payloads.sort_keys(payload)).hexdigest()[:16]
-
-
-@cache
-def digest_module(name: str) -> str:
-    """Identifies the source of a module."""
-    try:
-        source = inspect.getsource(sys.modules[name])
-    except KeyError, OSError, TypeError:
-        source = ""
-    return sha256(source.encode(errors="replace")).hexdigest()[:16]
-
-
-def describe_items(jobs: Sequence[NewJob], code: str) -> str:
-    """Returns the text for `Child.items`. If all jobs are equal, each of their fields belongs to the item."""
-    values = [_read_payload(job) for job in jobs]
-    paths = {path for value in values for path in _find_paths(value, ())}
-    # A list or an object may be empty in one job, and have fields in another.
-    fields = sorted(paths - {path[:length] for path in paths for length in range(len(path))})
-    if len(fields) > _MAX_FIELDS:
-        fields = [()]
-    fields = [path for path in fields if _differ([_pick(value, path) for value in values])] or fields
-    # Each attempt reads the clock again. A random id has no such rule, because it looks like the id of a row.
-    fields = [path for path in fields if not _is_current_time([_pick(value, path) for value in values])] or fields
-    return msgspec.json.encode(_Items(code, fields, _digest_items(jobs, values, fields))).decode()
-
-
-def name_item_fields(children: Sequence[Child]) -> list[str]:
-    """Returns the names of the fields that tell the children apart."""
-    fields = _ITEMS.decode(children[0].items).fields if children[0].items else ()
-    return [".".join(path) for path in fields if path]
-
-
-def _read_payload(job: NewJob) -> Any:
-    return payloads.decode_result(job.sorted_payload or job.full_payload or job.payload)
-
-
-def _find_paths(value: Any, path: _Path) -> Iterator[_Path]:
-    """Yields the names that lead to each plain value. The elements of a list share their paths."""
-    if isinstance(value, dict) and 0 < len(value) <= _MAX_KEYS:
-        for name, member in value.items():
-            yield from _find_paths(member, (*path, name))
-    else:
-        yield path
-        for element in value if isinstance(value, list) else ():
-            if isinstance(element, dict | list):
-                yield from _find_paths(element, path)
-
-
-def _pick(value: Any, path: _Path) -> Any:
-    if path and isinstance(value, dict):
-        return _pick(value.get(path[0]), path[1:])
-    if path and isinstance(value, list):
-        return [_pick(element, path) for element in value]
-    return value
-
-
-def _differ(column: Sequence[Any]) -> bool:
-    return any(value != column[0] for value in column)
-
-
-def _is_current_time(value: Any) -> bool:
-    """Reads ISO 8601 and Unix time. Without a zone, a time may be local or UTC."""
-    if value and isinstance(value, list):
-        return all(map(_is_current_time, value))
-    try:
-        time = msgspec.convert(value, datetime, strict=False)
-    except msgspec.ValidationError:
-        return False
-    now = datetime.now(UTC)
-    clocks = [now] if time.tzinfo else [now.replace(tzinfo=None), now.astimezone().replace(tzinfo=None)]
-    return any(abs(clock - time) < _MAX_CLOCK_AGE for clock in clocks)
-
-
-def _digest_items(jobs: Sequence[NewJob], values: Sequence[Any], fields: Sequence[_Path]) -> list[str]:
-    columns = [_without_template([_pick(value, path) for value in values]) for path in fields]
-    rows = (msgspec.json.encode([column[position] for column in columns]) for position in range(len(jobs)))
-    return [digest_job(job.type, row) for job, row in zip(jobs, rows, strict=True)]
-
-
-def _without_template(column: list[Any]) -> list[Any]:
-    """Removes the words that all texts begin or end with, so that an edited prompt keeps its items."""
-    if not all(isinstance(value, str) for value in column) or not _differ(column):
-        return column
-    texts = _without_shared_start([text.split() for text in column])
-    return [words[::-1] for words in _without_shared_start([words[::-1] for words in texts])]
-
-
-def _without_shared_start(texts: list[list[str]]) -> list[list[str]]:
-    shared = list(takewhile(lambda words: not _differ(words), zip(*texts, strict=False)))
-    return [words[len(shared) :] for words in texts]

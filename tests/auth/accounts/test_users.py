@@ -11,7 +11,7 @@ from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.accounts import store as account_store
 from leaseforge_auth.accounts.passwords import Passwords
-from leaseforge_auth.accounts.store import create_account, delete_account, list_accounts, read_account
+from leaseforge_auth.accounts.store import create_account, declare_account, delete_account, list_accounts, read_account
 from leaseforge_auth.accounts.users import Users
 from leaseforge_auth.errors import (
     LastAdministrator,
@@ -19,6 +19,7 @@ from leaseforge_auth.errors import (
     NotPermitted,
     UserChanged,
     UserFromSettings,
+    UsernameTaken,
     UserNotFound,
 )
 
@@ -167,9 +168,11 @@ async def test_the_last_administrator_can_get_a_new_password_but_no_lower_role(u
         await users.change("ada", roles=[Role.VIEWER], by=None)
 
 
-async def test_names_that_are_no_addresses_may_differ_only_in_case(users, store):
+async def test_a_new_name_must_differ_in_more_than_case_but_stored_ones_stay_apart(users, store):
     await add_ada(store)
 
-    await users.create("Ada", roles=[Role.VIEWER], password=PASSWORD, origin="api", by=None)
+    with pytest.raises(UsernameTaken, match="named ada "):
+        await users.create("Ada", roles=[Role.VIEWER], password=PASSWORD, origin="api", by=None)
+    await store.run(declare_account("Ada", password_hash="x", roles=[Role.VIEWER]))
 
     assert [(await users.show(name)).roles for name in ("ada", "Ada")] == [(Role.OPERATOR,), (Role.VIEWER,)]

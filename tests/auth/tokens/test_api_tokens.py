@@ -42,7 +42,7 @@ async def test_a_lifetime_beyond_the_limits_is_refused(api_tokens, maker, kind, 
         await create(api_tokens, maker, kind=kind, ttl_s=ttl_s)
 
 
-@pytest.mark.parametrize("grant", [{"roles": [Role.ADMIN]}, {"permissions": [Permission.USERS_WRITE]}])
+@pytest.mark.parametrize("grant", [{"roles": [Role.ADMIN]}, {"roles": [], "permissions": [Permission.USERS_WRITE]}])
 async def test_a_token_gets_no_permission_that_its_maker_lacks(api_tokens, grant):
     with pytest.raises(NotPermitted, match="users:write"):
         await create(api_tokens, TOKEN_MANAGER, **grant)

@@ -234,7 +234,9 @@ class Recording:
         ended = self.send("POST", "/api/tokens", {"name": "ended", "kind": "service", "role": "producer"})
         self.send("DELETE", f"/api/tokens/{ended['id']}")
         both = {"name": "both", "kind": "service", "role": "viewer", "permissions": ["queues:write"]}
-        self.facts["mixed_token"] = self.send("POST", "/api/tokens", both | {"expires_in_seconds": None})["token"]
+        mixed = self.http.post("/api/tokens", json=both | {"expires_in_seconds": None})
+        if mixed.status_code != 400:  # releases after 2.0.0 refuse it
+            self.facts["mixed_token"] = mixed.json()["token"]
 
     def add_limited_accounts(self) -> None:
         account = {"roles": ["operator"], "password": PASSWORD}

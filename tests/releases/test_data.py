@@ -13,6 +13,7 @@ import pytest
 from leaseforge import Client
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_api.settings import ServerSettings
+from leaseforge_auth.access.permissions import Role, permissions_of
 from leaseforge_auth.accounts.saved_views import list_views_call
 from leaseforge_control.alerts.model import AlertRule
 from leaseforge_control.alerts.sender import AlertSender
@@ -82,6 +83,10 @@ def differences(old: Any, new: Any, shift: timedelta, path: str) -> Iterator[str
     """Yields what the release answered and today's code does not. New fields and new list items are welcome."""
     if path.endswith(".diagnosis") and is_overdue(old, new):
         return  # jobs become due while the dump ages, and no worker runs
+    if path.startswith("/api/tokens") and isinstance(old, dict) and old.get("roles") and old.get("permissions"):
+        # A token with both is listed with all its permissions in place of the role.
+        combined = permissions_of(map(Role, old["roles"])).union(old["permissions"])
+        old = old | {"roles": [], "permissions": sorted(combined)}
     if isinstance(old, dict) and isinstance(new, dict):
         for name, value in old.items():
             yield from differences(value, new.get(name, "(missing)"), shift, f"{path}.{name}")

@@ -186,7 +186,7 @@ class QueueModel(AttemptModel):
             return "conflict", job.state
         job.last_op = operation
         job.rev += 1
-        if job.state == "running" and self.places[job_id] > self.now:
+        if job.state == "running" and max(self.places[job_id], self.recover_from or 0) > self.now:
             job.cancel_requested = "1"
         elif job.state == "running":
             self._add_history(job, "lost", job.token, ("lease_lost", "the worker stopped renewing its lease", ""))

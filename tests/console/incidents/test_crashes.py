@@ -197,6 +197,17 @@ async def test_cancel_ends_the_job_of_the_last_worker(operator, queue, was_asked
     assert " 1 Cancelled" in await operator.text("/console/workers/first")
 
 
+async def test_cancel_after_an_outage_says_that_it_is_only_requested(operator, queue):
+    job_id = queue.add()
+    queue.claim_one()
+    queue.expire(job_id)
+    queue.raw.hset(queue.key("meta"), mapping={"lease_ms": 600_000, "recover_from": queue.now_ms() + 200_000})
+
+    page = await operator.submit(f"/console/jobs/{job_id}/cancel")
+
+    assert ("Cancellation requested." in words(page.text), "Job cancelled." in words(page.text)) == (True, False)
+
+
 async def test_each_further_crash_of_an_acknowledged_incident_alerts_once(operator, store, queue, find_incidents):
     async def acknowledge_if_alerted():
         await evaluate_incidents(store)

@@ -112,6 +112,7 @@ def cancel_call(
             ("action_id", action_id),
             ("allowed_states", " ".join(allowed_states)),
             ("request", "1" if interrupt else "later"),
+            ("may_fence", int(interrupt)),
         ),
         read_action,
     )
@@ -204,8 +205,8 @@ def cancel_job(
 ) -> Plan[ResultCode]:
     """Cancels a job that has not ended: ok or already_done. Empty `allowed_states` means all states.
 
-    The worker of a running job learns of it at once and stops the handler. Without `interrupt`, the
-    attempt goes on, and the job is cancelled in place of a retry or a wait. A job with an expired lease ends at once.
+    The worker of a running job learns of it at once and stops the handler. A job with an expired lease ends at once.
+    Without `interrupt`, the attempt goes on, and the job is cancelled in place of a retry or a wait.
     Raises JobNotFound, InvalidTransition.
     """
     check_action_id(action_id)

@@ -51,21 +51,44 @@ def test_a_running_job_is_asked_to_stop_and_keeps_its_lease(live_queue: LiveQueu
     assert live_queue.state(job_id) is JobState.CANCELLED
 
 
-@pytest.mark.parametrize("interrupt", [True, False])
 @pytest.mark.parametrize("was_asked", [False, True])
-def test_a_job_with_an_expired_lease_is_cancelled_at_once(live_queue, was_asked, interrupt):
+def test_a_job_with_an_expired_lease_is_cancelled_at_once(live_queue, was_asked):
     job_id = live_queue.add()
     claimed = live_queue.claim_one()
     if was_asked:
         live_queue.run(cancel_job(job_id, action_id="op-1"))
     live_queue.expire(job_id)
 
-    live_queue.run(cancel_job(job_id, action_id="op-2", interrupt=interrupt))
+    live_queue.run(cancel_job(job_id, action_id="op-2"))
 
     job = live_queue.job(job_id)
     assert (job.state, job.recoveries, [each.outcome for each in job.history]) == (JobState.CANCELLED, 1, ["lost"])
     assert live_queue.renew(claimed) == (ResultCode.FENCED,)
     assert live_queue.settle(claimed, Outcome.COMPLETE) is ResultCode.FENCED
+
+
+def test_an_attempt_that_may_finish_keeps_its_expired_lease(live_queue):
+    job_id = live_queue.add()
+    claimed = live_queue.claim_one()
+    live_queue.expire(job_id)
+
+    live_queue.run(cancel_job(job_id, action_id="op-1", interrupt=False))
+
+    assert live_queue.renew(claimed) == (ResultCode.OK,)
+    live_queue.settle(claimed, Outcome.COMPLETE)
+    assert live_queue.state(job_id) is JobState.COMPLETED
+
+
+@pytest.mark.parametrize(("ends_in_ms", "answer"), [(10_000, "cancelled"), (-1, "fenced"), (10**10, "fenced")])
+def test_cancel_leaves_workers_their_time_to_renew_after_an_outage(live_queue, ends_in_ms, answer):
+    job_id = live_queue.add()
+    claimed = live_queue.claim_one()
+    live_queue.expire(job_id)
+    live_queue.raw.hset(live_queue.key("meta"), "recover_from", live_queue.now_ms() + ends_in_ms)
+
+    live_queue.run(cancel_job(job_id, action_id="op-1"))
+
+    assert live_queue.renew(claimed) == (answer,)
 
 
 def test_cancelling_an_expired_lease_wakes_a_worker_for_the_free_place(live_queue):

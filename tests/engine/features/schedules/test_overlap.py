@@ -139,6 +139,17 @@ def test_expired_run_causes_no_skip(live_queue):
     assert [claim.id for claim in live_queue.claim(5)] == [run]
 
 
+def test_run_that_is_due_after_an_outage_only_asks_the_running_one_to_stop(live_queue):
+    save(live_queue, "replace")
+    first = fire(live_queue)
+    claimed = live_queue.claim_one()
+    live_queue.expire(first)
+
+    fire(live_queue)
+
+    assert live_queue.renew(claimed) == ("cancelled",)
+
+
 def test_expired_run_replaces_nothing(live_queue):
     save(live_queue, "replace", expires_ms=HOUR_MS)
     first = fire(live_queue)

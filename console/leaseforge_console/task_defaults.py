@@ -22,12 +22,7 @@ class TaskDefaults:
 
     def own_key(self, key: str | None, payload: bytes) -> str:
         """Returns a job's key, unless the task would give it the same one. An edited payload then changes it."""
-        inherited = _read(self.task.key, payload) if self.task else None
-        return "" if key is None or (inherited is not None and str(inherited) == key) else key
-
-    def changes_key(self, key: str | None, before: bytes, after: bytes) -> bool:
-        """Returns whether a job has its key from the task, which takes another one from the payload `after`."""
-        return key is not None and not self.own_key(key, before) and bool(self.own_key(key, after))
+        return "" if key is None or (self.task and self.task.read_key(payload) == key) else key
 
     def own_cost(self, cost: float | None, payload: bytes) -> str:
         """Does the same for its cost."""

@@ -127,6 +127,15 @@ async def test_edit_and_retry_refuses_to_change_the_key_of_the_task(operator, st
     assert (answer.status_code, f"/jobs/new?like={job_id}" in answer.text) == (status, status == 422)
 
 
+async def test_duplicate_takes_a_shortened_key_from_the_new_payload(operator, store):
+    account = "https://example.com/" + "a" * 300
+    job_id = await dead(store, "book", {"account": account}, key=book.job(account).key, ordered=True)
+
+    page = await operator.get(f"{NEW_JOB}?like={job_id}")
+
+    assert book.job(account).key not in page.text
+
+
 async def test_new_schedule_names_the_missing_arguments(operator):
     form = TIMES | {"name": "daily", "type": "report"}
 

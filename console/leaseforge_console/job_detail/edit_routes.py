@@ -8,6 +8,7 @@ from litestar import Response, get, post
 from litestar.params import FromPath
 
 from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.new_payload import changes_key
 from leaseforge.model.errors import InvalidTransition
 from leaseforge.model.jobs import Job, JobState, ResultCode
 from leaseforge_api.action_access import confirms, performs
@@ -21,7 +22,6 @@ from leaseforge_console.job_detail.json_text import Fault
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.payload_schema import check_schema, describe_mismatches, is_sent_anyway
-from leaseforge_console.task_defaults import read_task_defaults
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.jobs import edit_job, retry_job
 
@@ -114,11 +114,9 @@ async def _apply_edit(ctx: RequestContext, job: Job, text: str, version: str) ->
     edit = await asyncio.to_thread(views.apply_edit, job, text, is_seen=version == _version_of(ctx, job))
     if isinstance(edit, Fault):
         return edit
-    before = job.payload or b""
-    if mismatches := await check_schema(ctx.store, await ctx.form(), job.type, edit or before):
+    if mismatches := await check_schema(ctx.store, await ctx.form(), job.type, edit or job.payload or b""):
         return Fault(describe_mismatches(mismatches), is_mismatch=True)
-    defaults = await read_task_defaults(ctx.store, job.type, job.queue)
-    return views.KEY_CHANGED if edit and defaults.changes_key(job.key, before, edit) else edit
+    return views.KEY_CHANGED if edit and await ctx.store.run(changes_key(job, edit)) else edit
 
 
 async def _read_job(ctx: RequestContext, job_id: str) -> Job:

@@ -83,6 +83,10 @@ class TaskOptions(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=Tr
         """The number of its jobs with one key that may run at once."""
         return 1 if self.ordered else self.key_limit
 
+    def read_key(self, payload: bytes) -> str | None:
+        """Returns the key of a job with this payload. None if it is missing, or only the task's code can compute it."""
+        return _to_key("key", self.key.read(payload) if isinstance(self.key, Computed) else self.key)
+
     @classmethod
     def of(cls, declared: Mapping[str, Any], **facts: Any) -> Self:
         """Creates it from a mapping of options."""
@@ -295,8 +299,10 @@ def _compute_for_payload(
 ) -> Any:
     """Returns None for a key that is missing or invalid."""
     value = declared[name].read(job.full_payload or job.payload) if compute is None else compute(name)
-    if name == "cost":
-        return value
+    return value if name == "cost" else _to_key(name, value)
+
+
+def _to_key(name: str, value: Any) -> str | None:
     key_type = OPTIONS[name].type
     value = key_type.to_plain(str(value) if type(value) in (int, UUID) else value)
     return None if key_type.check(name, value) else value

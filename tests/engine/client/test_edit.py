@@ -2,14 +2,17 @@
 
 import pytest
 
-from leaseforge import BadInput, JobNotFound, PayloadTooLarge
+from leaseforge import BadInput, JobNotFound, PayloadTooLarge, task
 from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.limits import MAX_PAYLOAD_BYTES
 from leaseforge.model.retry_policy import Retry, revision_of
 from leaseforge.model.steps import StepKind
+from leaseforge.model.validation import new_job
 from tests.engine.core.transitions.test_order import ORDERED, run_all
 from tests.support.audit import audit_all
+from tests.support.published_tasks import disable_catalog_caches, publish
 from tests.support.steps import finish_part, save, start, steps_of, suspend
 
 
@@ -140,3 +143,40 @@ async def test_unordered_job_never_counts_as_edited(client, live_queue):
     await client.edit(fail(live_queue, start(live_queue)), 2)
 
     assert not live_queue.claim_one().is_edited
+
+
+@task(key=lambda account: account, ordered=True)
+def book(account: str, cents: int = 0) -> None: ...
+
+
+@pytest.mark.parametrize("verb", ["edit", "retry"])
+@pytest.mark.parametrize(
+    ("account", "options", "edited", "is_refused"),
+    [
+        ("acme", {"ordered": True}, {"account": "globex"}, True),
+        ("acme", {"key_limit": 2}, {"account": "globex"}, True),
+        ("a" * 300, {"ordered": True}, {"account": "globex"}, True),
+        ("acme", {"ordered": True}, {"cents": 5}, False),
+        ("acme", {"ordered": True, "key": "chosen"}, {"account": "globex"}, False),
+        ("acme", {}, {"account": "globex"}, False),
+    ],
+    ids=["ordered", "limit", "long", "other field", "own key", "only turns"],
+)
+async def test_new_payload_cannot_leave_the_order_or_limit_of_its_key(
+    client, live_queue, monkeypatch, verb, account, options, edited, is_refused
+):
+    disable_catalog_caches(monkeypatch)
+    live_queue.run(publish(book, queues=[live_queue.name]))
+    before = {"account": account}
+    job = new_job(book.name, before, queue=live_queue.name, **{"key": book.job(account).key} | options)
+    live_queue.run(enqueue_job(job))
+    fail(live_queue, live_queue.claim_one(), max_attempts=1 if verb == "retry" else 3)
+
+    change = client.edit(job.id, before | edited) if verb == "edit" else client.retry(job.id, payload=before | edited)
+
+    if is_refused:
+        with pytest.raises(BadInput, match="another key"):
+            await change
+    else:
+        assert await change
+    assert (live_queue.job(job.id).payload == job.payload) is is_refused

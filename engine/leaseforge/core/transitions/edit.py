@@ -5,7 +5,8 @@ from functools import partial
 
 import msgspec
 
-from leaseforge.core.transitions.job_actions import ActionResult, act_on_job, find_search_tags, read_action
+from leaseforge.core.transitions.job_actions import ActionResult, act_on_job, read_action
+from leaseforge.core.transitions.new_payload import check_new_payload
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.validation import check_replay
 from leaseforge.store.call import Call, Plan, script_call
@@ -28,11 +29,11 @@ def edit_call(
 def edit_job(
     job_id: str, *, queue: str | None = None, action_id: str, payload: bytes, old_payload: bytes | None
 ) -> Plan[ResultCode]:
-    """Replaces `old_payload` and runs the job now: ok or already_done. Raises JobNotFound, InvalidTransition.
+    """Replaces `old_payload` and runs the job now: ok or already_done. Raises BadInput, JobNotFound, InvalidTransition.
 
     None stands for a payload that the job no longer has. The call then only recognises a repeated action.
     """
     check_replay(action_id, payload)
-    search = yield from find_search_tags(job_id, queue, payload)
+    search = yield from check_new_payload(job_id, queue, payload)
     act = partial(edit_call, action_id=action_id, payload=payload, old_payload=old_payload, search=search)
     return (yield from act_on_job("edit", job_id, queue, act))

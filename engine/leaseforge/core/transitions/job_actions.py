@@ -16,8 +16,8 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.core.queries.jobs import find_jobs_by_id, get_job_summary
-from leaseforge.core.queries.search_fields import list_search_fields, search_tags
+from leaseforge.core.queries.jobs import find_jobs_by_id
+from leaseforge.core.transitions.new_payload import check_new_payload
 from leaseforge.model import limits
 from leaseforge.model.decoding import TracedTransition, read_traced_transitions
 from leaseforge.model.errors import (
@@ -157,20 +157,12 @@ def retry_job(
     """Runs a dead job again, with another payload if one is given: ok or already_done.
 
     Its finished steps stay, except `from_step`, a number or a name, and all later ones.
-    Raises JobNotFound, InvalidTransition, UniqueKeyTaken, StepNotFound.
+    Raises BadInput, JobNotFound, InvalidTransition, UniqueKeyTaken, StepNotFound.
     """
     check_replay(action_id, payload)
-    search = () if payload is None else (yield from find_search_tags(job_id, queue, payload))
+    search = () if payload is None else (yield from check_new_payload(job_id, queue, payload))
     act = partial(retry_call, action_id=action_id, payload=payload, search=search)
     return (yield from _replay("retry", job_id, queue, act, from_step))
-
-
-def find_search_tags(job_id: str, queue: str | None, payload: bytes) -> Plan[tuple[str, ...]]:
-    """Returns the search tags that a job gets with a new payload. Raises JobNotFound."""
-    job = yield from get_job_summary(job_id, queue=queue)
-    fields = sorted((yield from list_search_fields()), key=lambda field: field.position)
-    names = [field.name for field in fields if field.type == job.type]
-    return search_tags(payload, names + [tag.partition(":")[0] for tag in job.search])
 
 
 def requeue_job(

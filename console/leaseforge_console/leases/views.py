@@ -61,6 +61,8 @@ class LeasesPage:
     stuck: Sequence[RunningJob]
     claimed_ahead: int
     """Leases whose jobs wait in a worker for a slot. Other pages count them as waiting. 0 with a filter."""
+    expired_leases: int
+    """Other pages do not count them as running. 0 with a filter."""
     selection: SelectionBar = _SELECTION
 
     @property
@@ -101,6 +103,7 @@ def build(snapshot: Snapshot, found: LeaseList) -> LeasesPage:
         scan_limit=MAX_RUNNING if len(running) >= MAX_RUNNING else None,
         stuck=found.stuck,
         claimed_ahead=0 if parameters else sum(queue.claimed_ahead for queue in snapshot.queues),
+        expired_leases=0 if parameters else sum(queue.expired_leases for queue in snapshot.queues),
     )
 
 

@@ -86,6 +86,11 @@ class Snapshot:
         return sum(queue.waiting for queue in self.queues)
 
     @property
+    def running(self) -> int:
+        """Number of the jobs of all queues that have a slot and a lease."""
+        return sum(queue.running for queue in self.queues)
+
+    @property
     def delayed(self) -> int:
         """Number of the scheduled and retrying jobs of all queues that are not held."""
         return sum(queue.delayed for queue in self.queues)

@@ -1,5 +1,6 @@
 """Only a worker makes a due job ready. Without one, the pages, the incident and the metric must report the job."""
 
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -19,6 +20,7 @@ from leaseforge.model.validation import new_job
 from leaseforge_control.background.incident_evaluator import EVERY_S, IncidentEvaluator
 from leaseforge_control.incidents.store import list_open
 from tests.api.support import evaluate_incidents, report_worker, worker_report
+from tests.console.browsing import words
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import start, start_children, suspend
 
@@ -250,3 +252,22 @@ async def test_outage_of_redis_raises_no_alarm_if_workers_reconnect(store, queue
     await evaluate_incidents(store, after_s=EVERY_S, evaluator=evaluator)
 
     assert await list_stored(store) == []
+
+
+@pytest.mark.parametrize("has_worker", [False, True])
+async def test_job_with_an_expired_lease_is_not_counted_as_running(viewer, store, queue, has_worker):
+    lost, live = queue.add_many(2)
+    queue.claim(2)
+    queue.expire(lost)
+    if has_worker:
+        await report_worker(store, "w1")
+
+    assert "Waiting 0 Running 1 " in await viewer.text("/console/")
+    assert f" 1 / {4 if has_worker else 0} " in await viewer.text("/console/queues")
+    assert "Leases 1 " in await viewer.text("/console/queues")
+    page = await viewer.get("/console/queues/default")
+    assert ("Running now 1 " in words(page.text), live in page.text, lost in page.text) == (True, True, False)
+    assert re.search(r"Running 1 [^R]+ 1 lease expired", words(page.text))
+    jobs = await viewer.text("/console/jobs?q=state:running")
+    assert ("Running 1 " in jobs, "including 1 with an expired lease" in jobs) == (True, True)
+    assert "including 1 with an expired lease" in await viewer.text("/console/leases")

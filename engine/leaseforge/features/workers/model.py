@@ -167,7 +167,7 @@ def separate_claimed_ahead(queues: Sequence[QueueInfo], workers: Iterable[Worker
     """
     live = [worker for worker in workers if worker.state is not WorkerState.LOST]
     served = {name for worker in live for name in worker.queues}
-    ahead = {queue.name: queue.counts[JobState.RUNNING] for queue in queues if queue.name in served}
+    ahead = {queue.name: queue.running for queue in queues if queue.name in served}
 
     def start(name: str, limit: int) -> int:
         started = min(ahead.get(name, 0), limit)

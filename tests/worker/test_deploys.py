@@ -11,6 +11,8 @@ from leaseforge import AsyncClient, Context, current_context, named_job, task
 from leaseforge.features.workers.task_info import task_defaults_call
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import SIGNATURES, system_key
+from leaseforge_worker.claiming.wait import WAIT_S
+from leaseforge_worker.jobs.outcomes import for_newer_version
 from leaseforge_worker.loops.registration import WorkerRegistration
 from tests.support import eventually
 from tests.support.published_tasks import publish
@@ -131,6 +133,12 @@ async def test_job_waits_for_a_newer_version_unless_it_has_only_its_defaults(red
 
     assert (stored.state is JobState.COMPLETED, stored.failures) == (not is_postponed, 0)
     assert not is_postponed or "but a newer version does" in stored.history[0].error.message
+
+
+def test_postponed_job_returns_at_any_moment_of_an_idle_workers_wait():
+    delays = [for_newer_version(["dry_run"]).delay_ms / 1000 for _ in range(500)]
+
+    assert {int(delay % WAIT_S / WAIT_S * 4) for delay in delays} == {0, 1, 2, 3}
 
 
 async def ready(worker):

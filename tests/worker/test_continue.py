@@ -365,6 +365,19 @@ def test_payload_may_omit_only_an_argument_that_has_its_default(stored, payload,
     assert omitted is None or f"omits `{omitted}`," in result.error.message
 
 
+@pytest.mark.parametrize(("name", "stored"), [("cursor", b"{}"), ("page", None)])
+def test_argument_with_a_sentinel_as_its_default_is_reset_by_passing_that(name, stored):
+    missing = sentinel("missing")
+
+    @task
+    def crawl(cursor: str = missing, page: int = 1):
+        return Continue(payload={"cursor": missing, name: missing})
+
+    result = run_task(crawl.job("a"))
+
+    assert (result.next_payload, result.reason) == (stored, None if stored else "bad_payload")
+
+
 def test_payload_in_place_of_the_reason_is_refused():
     with pytest.raises(TypeError, match=r"Continue\(payload="):
         Continue({"page": 2})

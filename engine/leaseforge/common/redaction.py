@@ -89,7 +89,9 @@ _COMMON_PREFIXES = ("sk-", "hf_", "npm_", "pypi-", "hvs.", "lf_")
 _SIGNS = ("bearer", "basic", "eyj", "private key", "akia", "asia", "aiza", "sg.", *_PREFIXES, *_COMMON_PREFIXES)
 """Each match of `_BASIC` and `_BY_LOOK` contains one of these, so that most texts can skip these slow patterns."""
 _ANY_SIGN = re.compile("|".join(map(re.escape, _SIGNS)))
-_BASIC = re.compile(r"(?P<scheme>\b(?i:basic)\s++)(?P<login>[A-Za-z0-9+/]{8,}+)[\w+/=-]*+")
+_BASIC = re.compile(r"(?P<scheme>\b(?i:basic)\s++)(?P<token>[\w+/=-]{8,}+)")
+_BASE64 = re.compile(r"[A-Za-z0-9+/]{8,}+")
+_LONG_RUN = re.compile(r"[A-Za-z0-9]{24,}+")
 _BY_LOOK = re.compile(
     r"(?P<scheme>\bbearer\s++)(?!auth|credential|required|realm)[\w.~+/=-]{8,}+"
     r"|(?<![\w-])eyJ[\w-]{8,}+\.[\w-]++(?:\.[\w-]*+)++"  # a signed or encrypted token
@@ -190,7 +192,7 @@ def redacted_text(text: str) -> str:
         return text
     folded = text.casefold()
     if any(sign in folded for sign in _SIGNS):  # in a long text, this is faster than `_ANY_SIGN`
-        text = _BASIC.sub(lambda found: found["scheme"] + MASK if _is_login(found["login"]) else found[0], text)
+        text = _BASIC.sub(lambda found: found["scheme"] + MASK if _is_basic_secret(found["token"]) else found[0], text)
         text = _BY_LOOK.sub(lambda found: f"{found['scheme'] or ''}{MASK}", text)
     text = _IN_URL.sub(rf"\g<start>{MASK}", text)
     text = _OPTION.sub(lambda found: found["start"] + MASK if _is_secret_option(found["name"]) else found[0], text)
@@ -269,6 +271,12 @@ def _may_have_secret(line: str) -> bool:
 def _without_login(address: str) -> str:
     found = _LOGIN.match(address)
     return f"{MASK}@{address[found.end() :]}" if found else address
+
+
+def _is_basic_secret(token: str) -> bool:
+    """Some services take an API key in place of a login. Unlike a word, it has a long run of letters with digits."""
+    start = _BASE64.match(token)
+    return bool(start and _is_login(start[0])) or not all(run.isalpha() for run in _LONG_RUN.findall(token))
 
 
 def _is_login(encoded: str) -> bool:

@@ -188,6 +188,7 @@ def _create_validator(schema: Any) -> Any:
         "oneOf": partial(_check_options, deadline),
         "pattern": partial(_check_pattern, deadline),
         "patternProperties": partial(_check_members_by_pattern, deadline),
+        "multipleOf": _check_multiple,
         "uniqueItems": lambda *_: (),  # a worker accepts duplicates in a set
     }
     # A worker does not take 1.0 for a whole number.
@@ -214,6 +215,12 @@ def _check_options(deadline: float, validator: Any, options: Any, value: Any, _:
     if len(close) > 1:
         close = [error for error in close if len(error.path) != 1 or error.validator not in ("enum", "const")]
     yield close[0] if len(close) == 1 else ValidationError("no option fits")
+
+
+def _check_multiple(validator: Any, factor: float, value: Any, schema: Any) -> Iterator[ValidationError]:
+    """Leaves fractions to the worker: as floats, 19.99 is no multiple of 0.01."""
+    if factor % 1 == 0:
+        yield from Draft202012Validator.VALIDATORS["multipleOf"](validator, factor, value, schema)
 
 
 def _check_pattern(deadline: float, _validator: Any, pattern: str, value: Any, _: Any) -> Iterator[ValidationError]:

@@ -43,6 +43,7 @@ class Negate(msgspec.Struct, tag=True):
 
 class Price(pydantic.BaseModel):
     amount: Decimal
+    shipping: Annotated[float, pydantic.Field(multiple_of=0.01)] = 0
     unit: Annotated[str, pydantic.Field(pattern=r"^\p{Lu}+$")] = "EUR"
     taxes: dict[Annotated[str, pydantic.Field(pattern="^[A-Z]")], int] = {}
 
@@ -72,6 +73,8 @@ def check(annotation, payload):
         (Annotated[int, msgspec.Meta(le=10**12)], 10**30, ["the payload must be 1,000,000,000,000 at most"]),
         (Annotated[str, msgspec.Meta(min_length=3)], "ab", ["the payload must be 3 characters at least"]),
         (Annotated[str, msgspec.Meta(max_length=1)], "ab", ["the payload must be 1 characters at most"]),
+        (Annotated[int, msgspec.Meta(multiple_of=5)], 7, ["the payload must be a multiple of 5"]),
+        (Price, {"amount": 1, "shipping": 19.99}, []),
         (dict[Literal["a"], int], {"b": 1}, ["the payload has a name that is not allowed"]),
         (Price, {"amount": "1.50", "unit": "\N{GREEK CAPITAL LETTER OMEGA}"}, []),
         (Price, {"amount": 1, "unit": "eur"}, [r"unit must match the pattern ^\p{Lu}+$"]),

@@ -89,6 +89,7 @@ def build(snapshot: Snapshot, found: LeaseList) -> LeasesPage:
         for job in worker.abandoned
     }
     matches = sorted(chosen.apply(list(abandoned), snapshot.workers), key=lambda job: job.started_ms)
+    expired = 0 if parameters else sum(queue.expired_leases for queue in snapshot.queues)
     return LeasesPage(
         leases=found.leases,
         selects=[
@@ -97,13 +98,13 @@ def build(snapshot: Snapshot, found: LeaseList) -> LeasesPage:
             _select("worker", chosen.worker, (job.worker for job in running), lambda name: names.get(name, name)),
         ],
         is_filtered=bool(parameters),
-        pager=offset_pager(path, found.offset, PAGE_SIZE, found.total, "running job"),
+        pager=offset_pager(path, found.offset, PAGE_SIZE, found.total, "job" if expired else "running job"),
         abandoned=[abandoned[job] for job in matches[:MAX_ABANDONED]],
         abandoned_count=len(matches),
         scan_limit=MAX_RUNNING if len(running) >= MAX_RUNNING else None,
         stuck=found.stuck,
         claimed_ahead=0 if parameters else sum(queue.claimed_ahead for queue in snapshot.queues),
-        expired_leases=0 if parameters else sum(queue.expired_leases for queue in snapshot.queues),
+        expired_leases=expired,
     )
 
 

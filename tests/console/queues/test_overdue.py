@@ -270,4 +270,4 @@ async def test_job_with_an_expired_lease_is_not_counted_as_running(viewer, store
     assert re.search(r"Running 1 [^R]+ 1 lease expired", words(page.text))
     jobs = await viewer.text("/console/jobs?q=state:running")
     assert ("Running 1 " in jobs, "including 1 with an expired lease" in jobs) == (True, True)
-    assert "including 1 with an expired lease" in await viewer.text("/console/leases")
+    assert "2 jobs, including 1 with an expired lease" in await viewer.text("/console/leases")

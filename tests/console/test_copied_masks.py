@@ -7,6 +7,7 @@ from leaseforge.model.schedule import Schedule
 from leaseforge.model.steps import StepKind, StepState
 from leaseforge.model.validation import new_job
 from tests.console.browsing import words
+from tests.console.job_detail.test_edit import typed_in
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import start, steps_of, suspend
 
@@ -27,9 +28,9 @@ async def test_new_schedule(operator, store, payload):
 @pytest.mark.parametrize(("stored", "status"), [(b'{"api_key":"sk-1"}', 422), (b'{"note":"[masked]"}', 303)])
 async def test_edited_schedule_unless_the_mask_is_its_stored_text(operator, store, stored, status):
     await store.run(save_schedule("sync", new_job("echo", stored, queue="mail"), Schedule(every=60)))
-    await operator.get("/console/schedules/sync/edit")
+    shown = typed_in((await operator.get("/console/schedules/sync/edit")).text)
 
-    typed = stored.decode().replace("sk-1", "[masked]")
+    typed = shown.replace("•••••• #1", "[masked]")
     answer = await operator.confirm("/console/schedules/sync/edit", SCHEDULE, payload=typed)
 
     assert (answer.status_code, (await store.run(get_schedule("sync"))).job.payload) == (status, stored)

@@ -27,7 +27,8 @@ async def test_new_schedule(operator, store, payload):
 
 @pytest.mark.parametrize(("stored", "status"), [(b'{"api_key":"sk-1"}', 422), (b'{"note":"[masked]"}', 303)])
 async def test_edited_schedule_unless_the_mask_is_its_stored_text(operator, store, stored, status):
-    await store.run(save_schedule("sync", new_job("echo", stored, queue="mail"), Schedule(every=60)))
+    job = new_job("echo", stored, queue="mail", content_type="application/json")
+    await store.run(save_schedule("sync", job, Schedule(every=60)))
     shown = typed_in((await operator.get("/console/schedules/sync/edit")).text)
 
     typed = shown.replace("•••••• #1", "[masked]")

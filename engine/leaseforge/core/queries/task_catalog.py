@@ -13,8 +13,8 @@ from leaseforge.model.errors import ScriptFault
 from leaseforge.model.keys import SYSTEM
 from leaseforge.model.payload_shape import Shape
 from leaseforge.model.task_options import EVERY_QUEUE, TaskCatalog, TaskOptions, TaskVersion, VersionState
-from leaseforge.store.base_store import BaseStore
 from leaseforge.store.call import Call, Plan, fixed_key, read_key_call, script_call
+lazy from leaseforge.store.base_store import BaseStore
 
 REUSE_S = 1.0
 """A store asks at most this often whether the catalog has changed."""

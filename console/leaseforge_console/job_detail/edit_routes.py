@@ -116,7 +116,8 @@ async def _apply_edit(ctx: RequestContext, job: Job, text: str, version: str) ->
         return edit
     if mismatches := await check_schema(ctx.store, await ctx.form(), job.type, edit or job.payload or b""):
         return Fault(describe_mismatches(mismatches), is_mismatch=True)
-    return views.KEY_CHANGED if edit and await ctx.store.run(changes_key(job, edit)) else edit
+    is_key_changed = edit is not None and await ctx.store.run(changes_key(job, edit))
+    return views.KEY_CHANGED if is_key_changed else edit
 
 
 async def _read_job(ctx: RequestContext, job_id: str) -> Job:

@@ -6,6 +6,7 @@ import sys
 import time
 from concurrent.futures import InterpreterPoolExecutor, ThreadPoolExecutor
 from contextvars import copy_context
+from threading import Barrier
 from types import FunctionType
 
 import pytest
@@ -198,6 +199,57 @@ def handles_all_but_the_first():
         handles_retry()
 
 
+def handles_all_futures_but_one():
+    with ThreadPoolExecutor(1) as pool:
+        futures = [pool.submit(waits_briefly) for _ in range(30)]
+    for future in futures[:10] + futures[11:]:
+        with contextlib.suppress(Retry):
+            future.result()
+
+
+async def handles_a_gather(*calls):
+    with contextlib.suppress(Retry):
+        await asyncio.gather(*(calls or [call_busy_api() for _ in range(20)]))
+
+
+async def call_busy_api_after(event):
+    await event.wait()
+    raise Retry(after=5)
+
+
+async def handles_only_the_first_gather():
+    background = asyncio.create_task(call_busy_api_after(event := asyncio.Event()))
+    await handles_a_gather()
+    event.set()
+    await asyncio.gather(background, return_exceptions=True)
+
+
+async def handles_only_the_second_gather():
+    await asyncio.gather(call_busy_api(), return_exceptions=True)
+    await handles_a_gather()
+
+
+async def handles_only_one_gathered_call():
+    await asyncio.gather(skip_if_busy(), call_busy_api(), return_exceptions=True)
+
+
+def handles_only_one_call_of_a_map():
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda call: call(), [handles_retry, suppresses_retry]))
+
+
+def handles_only_the_first_map():
+    handles_a_map()
+    with ThreadPoolExecutor() as pool:
+        calls = pool.map(lambda _: waits_briefly(), [1])
+    return bool(calls)
+
+
+async def suppresses_a_group():
+    with contextlib.suppress(Retry):
+        await run_group(call_busy_api)
+
+
 def forgets_raise():
     RateLimited()
 
@@ -234,6 +286,13 @@ def forgets_raise_under_except():
         (swallows_below_a_handler_of_groups, "`except Retry: raise`"),
         (wraps_a_retry_and_ignores_that, "`except Retry: raise`"),
         (handles_all_but_the_first, "`except Retry: raise`"),
+        (handles_all_futures_but_one, "stayed in a future"),
+        (handles_only_the_first_gather, "stayed in a future"),
+        (handles_only_the_second_gather, "stayed in a future"),
+        (handles_only_one_gathered_call, "stayed in a future"),
+        (handles_only_one_call_of_a_map, "`except Retry: raise`"),
+        (handles_only_the_first_map, "stayed in a future"),
+        (suppresses_a_group, "`except* Retry` around a TaskGroup"),
         (forgets_raise, "`raise Retry(...)`"),
         (forgets_raise_under_except, "`raise Retry(...)`"),
     ],
@@ -385,6 +444,43 @@ def handles_each_future():
                 future.result()
 
 
+async def handles_a_gather_before_its_last_call_ends():
+    late = asyncio.create_task(call_busy_api_after(event := asyncio.Event()))
+    await handles_a_gather(call_busy_api(), late)
+    event.set()
+    await eventually(late.done)
+
+
+async def handles_a_gather_of_calls_that_clean_up():
+    async def call():
+        try:
+            await call_busy_api()
+        except Retry:
+            await asyncio.sleep(0)
+            raise
+
+    await handles_a_gather(*(call() for _ in range(20)))
+
+
+async def handles_nested_gathers():
+    async def page():
+        await asyncio.gather(call_busy_api(), call_busy_api())
+
+    await handles_a_gather(page(), page())
+
+
+async def handles_a_gather_of_threads():
+    calls = [asyncio.create_task(asyncio.to_thread(waits_briefly)) for _ in range(3)]
+    await handles_a_gather(*calls)
+    await eventually(lambda: all(call.done() for call in calls))
+
+
+def handles_a_map():
+    both_run = Barrier(2, timeout=60)
+    with contextlib.suppress(Retry), ThreadPoolExecutor(2) as pool:
+        list(pool.map(lambda _: (both_run.wait(), waits_briefly()), range(2)))
+
+
 def uses_other_interpreters():
     with InterpreterPoolExecutor(1) as pool:
         return pool.submit(abs, -1).result()
@@ -417,6 +513,12 @@ def tolerates_a_failed_step():
         handles_the_group_of_a_thread,
         handles_each_gathered_call,
         handles_each_future,
+        handles_a_gather,
+        handles_a_gather_before_its_last_call_ends,
+        handles_a_gather_of_calls_that_clean_up,
+        handles_nested_gathers,
+        handles_a_gather_of_threads,
+        handles_a_map,
         pytest.param(uses_other_interpreters, marks=pytest.mark.slow),
         prepares_a_retry,
         tolerates_a_failed_step,

@@ -5,12 +5,13 @@ import dis
 import re
 import sys
 from contextlib import suppress
-from traceback import walk_stack
+from traceback import walk_stack, walk_tb
 from types import FrameType
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from leaseforge.model.retry_policy import Retry
-from leaseforge.tasks.current import pool_thread
+from leaseforge.tasks.current import pool_thread, running_attempt
 
 _LOOKAHEAD_BYTES = 32
 """Enough for a call, its inline caches and the next instruction."""
@@ -23,6 +24,8 @@ _RAISE = re.compile(
 )
 """The instructions after a class in code that only raises it."""
 _FILLERS = ("EXTENDED_ARG", "NOT_TAKEN", "NOP")
+_waits: WeakKeyDictionary[asyncio.Future[Any], object] = WeakKeyDictionary()
+"""The asyncio tasks that one task awaits together, as in `gather`, share one value."""
 
 
 class RetryPath:
@@ -32,10 +35,11 @@ class RetryPath:
         self._retry = retry
         self.tasks: dict[asyncio.Task[Any], FrameType | None] = {}
         """The asyncio tasks that wait for it, each with its outermost frame."""
+        self._is_in_pool, self._map = pool_thread.caller is not None, pool_thread.map
         self._is_handled_in_group = any(_handles_group(frame, retry) for frame, _ in walk_stack(sys._getframe()))
         if task is not None:
             self._add_waiters(task)
-            if pool_thread.caller is not None:  # a thread does not see the frames of the running asyncio task
+            if self._is_in_pool:  # a thread does not see the frames of the running asyncio task
                 with suppress(RuntimeError):  # its loop is closed
                     task.get_loop().call_soon_threadsafe(self._add_waiters, task)
 
@@ -50,6 +54,8 @@ class RetryPath:
                 self._is_handled_in_group = True
             if isinstance(graph.future, asyncio.Task):
                 self.tasks.setdefault(graph.future, getattr(graph.future.get_coro(), "cr_frame", None))
+                if graph.awaited_by and graph.future not in _waits:
+                    _note_wait(graph.future, graph.awaited_by[0].future)
 
     def is_lost(self) -> bool:
         """True if the `Retry` was raised, and has reached neither the worker nor an `except Retry` or the like."""
@@ -63,8 +69,38 @@ class RetryPath:
         package = str(frame.f_globals.get("__name__")).partition(".")[0]
         return package not in _PASSING_PACKAGES and not _tests_for_class(frame, self._retry)
 
+    def is_pending(self) -> bool:
+        """True if the `Retry` is in a future or may be on its way there. The task can still handle it, or lose it."""
+        own, *waiters = list(self.tasks) or [None]
+        if own is not None and waiters and not own.done():
+            return True
+        is_in_future = self._is_in_pool or (own is not None and own.done())
+        return is_in_future and (self._retry.__traceback__ is None or self.is_lost())
+
+    def list_waits(self, *, only_reached: bool = False) -> set[object]:
+        """Returns each `gather` and `map` around the call. With `only_reached`, those that have got the `Retry`."""
+        tasks = [task for task in list(self.tasks) if not only_reached or self._has_ended(task)]
+        has_left_call = not only_reached or any(_is_of_pool(frame) for frame, _ in walk_tb(self._retry.__traceback__))
+        return {self._map if has_left_call else None, *map(_waits.get, tasks)} - {None}
+
     def _has_ended(self, task: asyncio.Task[Any]) -> bool:
         return task.done() and not task.cancelled() and task.exception() is self._retry
+
+
+def _note_wait(task: asyncio.Task[Any], waiter: asyncio.Future[Any]) -> None:
+    """Finds the other tasks at the first `Retry`. `gather` then raises it, and the waiter may go on to another wait."""
+    wait = _waits[task] = object()
+    attempt = task.get_context().get(running_attempt)
+    for other in asyncio.all_tasks(task.get_loop()):
+        if other not in _waits and other.get_context().get(running_attempt) is attempt:
+            with suppress(RecursionError):  # tasks wait for each other
+                graph = asyncio.capture_call_graph(other, limit=0)
+                if graph and any(each.future is waiter for each in graph.awaited_by):
+                    _waits[other] = wait
+
+
+def _is_of_pool(frame: FrameType) -> bool:
+    return frame.f_globals.get("__name__") == "concurrent.futures.thread"
 
 
 def is_discarded(error: Exception) -> bool:

@@ -19,7 +19,7 @@ local function read_records(K, A)
   local reply, bytes = {}, 0
   for i = 1, #A.id do
     local key = record_key(A.id[i])
-    local record = ignore_damage(redis.pcall('HGETALL', key))
+    local record = ignore_damage(read_short_record(key))
     if #record == 0 then
       reply[i] = {}
     else

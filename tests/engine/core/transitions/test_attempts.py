@@ -1,12 +1,14 @@
 """What a running attempt says of itself: progress and log lines, only under its token; and the history it leaves."""
 
+from dataclasses import replace
+
 import pytest
 
-from leaseforge.core.queries.jobs import get_job_log
+from leaseforge.core.queries.jobs import get_job_log, list_jobs
 from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.core.transitions.worker import Outcome, log_call, progress_call
 from leaseforge.model.claim import Claim
-from leaseforge.model.jobs import Progress, ResultCode
+from leaseforge.model.jobs import JobState, Progress, ResultCode
 from leaseforge.model.limits import MAX_LOG_LINES
 from tests.support.live_queue import LiveQueue
 
@@ -58,6 +60,18 @@ def test_reported_values_belong_to_their_attempt(live_queue: LiveQueue) -> None:
 
     assert (running.task_state, running.progress, recovered.task_state) == (b"1", None, None)
     assert (live_queue.job(job_id).error_args, live_queue.field(job_id, "task_state")) == (b"2", None)
+
+
+def test_only_a_read_with_content_transfers_the_state_of_a_task(live_queue: LiveQueue) -> None:
+    live_queue.add()
+    job, state = live_queue.claim_one(), b"7" * 200_000
+    live_queue.run(progress_call(live_queue.name, job.id, job.token, percent=40, task_state=state))
+    listing = next(list_jobs(live_queue.name, JobState.RUNNING))
+
+    [listed] = live_queue.jobs(JobState.RUNNING)
+
+    assert len(live_queue.run(replace(listing, read=repr))) < len(state)
+    assert (listed.progress.percent, live_queue.job(job.id).task_state) == (40, state)
 
 
 def test_a_stale_token_reports_no_progress_and_logs_nothing(live_queue: LiveQueue) -> None:

@@ -2,7 +2,7 @@
 
     print_statement.enqueue("ada", month="2026-05", lines=["12.50 coffee"])
 
-A job's result has at most 256 KiB and is kept for a day. Store larger files elsewhere, and return their location.
+A job's result has at most 8 MiB and is kept for a day. Store larger files elsewhere, and return their location.
 """
 
 import os

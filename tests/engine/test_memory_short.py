@@ -32,7 +32,7 @@ from tests.support.memory import (
     sweep_all,
     write_log,
 )
-from tests.support.steps import finish_part, start
+from tests.support.steps import finish_part, save, stage, start, steps_of
 
 pytestmark = pytest.mark.slow
 
@@ -463,3 +463,39 @@ def test_the_values_that_celery_reads_are_stored_and_its_exception_stays(queue):
     queue.settle(job, Outcome.FAIL, **ERROR, max_attempts=1)
     sweep_all(queue)
     assert queue.job(job.id).error_args == b"2"
+
+
+LARGE = b"1" * 300_000
+
+
+def test_large_values_and_maps_are_refused_above_70_percent(queue):
+    job = start(queue)
+    fill_to(queue, 0.8)
+
+    assert save(queue, job, "large", LARGE) is ResultCode.FULL
+    assert save(queue, job, "small") is ResultCode.OK
+    assert stage(queue, job, queue, 5).pages is ResultCode.FULL
+    with pytest.raises(StoreFull, match="no room"):
+        queue.run(signal_job(job.id, "paid", LARGE))
+    queue.settle(job, Outcome.COMPLETE, result=LARGE)
+
+    dead = queue.job(job.id)
+    assert (dead.state, dead.reason, "no room" in dead.error.message) == ("dead", "result_too_large", True)
+    assert list(steps_of(queue, job.id)) == ["small"]
+
+
+@pytest.mark.parametrize(("share", "cause"), [(0.75, "step"), (0.55, "sweep")])
+def test_oldest_completed_job_with_a_large_value_goes_first(queue, share, cause):
+    small, oldest, newer, job = (start(queue) for _ in range(4))
+    for hours, (claim, result) in enumerate([(newer, LARGE), (oldest, LARGE), (small, b"1")], 1):
+        queue.settle(claim, Outcome.COMPLETE, result=result)
+        queue.raw.zadd(queue.key("index:large"), {claim.id: queue.now_ms() - hours * 3_600_000}, xx=True)
+    queue.raw.hset(queue.record_key(oldest.id), "result_size", 10**9)  # so that it frees enough
+    fill_to(queue, share)
+
+    if cause == "step":
+        assert save(queue, job, "large", LARGE) is ResultCode.OK
+    else:
+        queue.sweep()
+
+    assert stored(queue, "completed") == {small.id, newer.id}

@@ -219,7 +219,7 @@ def test_kill_repeats_only_the_open_calls(assistant):
     page = assistant.follow(url)
     assert next(page) == "ON TO"
     eventually_sync(lambda: len(assistant.calls("topic 2")) == 3)
-    eventually_sync(lambda: len(list(client.jobs("type:translate_part state:completed"))) == 15)
+    eventually_sync(lambda: sum(child.state == "completed" for child in client.steps(jobs[1])[1].children) == 15)
 
     killed = assistant.worker
     killed.signal(signal.SIGKILL)
@@ -229,7 +229,7 @@ def test_kill_repeats_only_the_open_calls(assistant):
 
     reply, translation = assistant.results(jobs)
     assert reply == "The answer is 42."
-    assert (texts / translation).read_bytes().decode() == document.upper()
+    assert translation == document.upper()
     assert list(page)[-2:] == list(assistant.follow(url))[-2:] == ["ON TOPIC 2", "completed"]
     assert re.findall("searching for (.*)", killed.output() + assistant.worker.output()) == ["topic 1", "topic 2"]
     calls = Counter(call["texts"][0] for call in assistant.calls("Research:") + assistant.calls("Translate:"))

@@ -12,8 +12,14 @@ from bench.scale.requests import console_client
 from leaseforge import AsyncClient, AsyncSteps, Client, JobState, StoreUnavailable, named_job, task
 from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.features.journal.reconcile import reconcile
-from leaseforge.model.limits import MAX_BULK_BYTES, MAX_FOLLOW_UP_BYTES, MAX_PAGE, MAX_PAYLOAD_BYTES, MAX_RESULT_BYTES
-from leaseforge.model.steps import MAX_TOTAL_BYTES, MAX_VALUE_BYTES
+from leaseforge.model.limits import (
+    LARGE_VALUE_BYTES,
+    MAX_BULK_BYTES,
+    MAX_FOLLOW_UP_BYTES,
+    MAX_PAGE,
+    MAX_PAYLOAD_BYTES,
+    MAX_RESULT_BYTES,
+)
 from leaseforge.store.async_store import connect
 from tests.engine.features.journal.conftest import dsn, empty_dsn  # noqa: F401 -- fixtures
 from tests.engine.features.journal.test_writer import is_copied, writing
@@ -28,7 +34,7 @@ pytestmark = [pytest.mark.soak, pytest.mark.one_server]
 BITS_PER_S = 10_000_000
 PATIENCE_S = 200
 PAYLOAD = "x" * (MAX_PAYLOAD_BYTES - 100)
-MOST_STEPS = MAX_TOTAL_BYTES // MAX_VALUE_BYTES
+MOST_STEPS = 16
 SIZE_AND_TIME = r"within [\d.]+ s.* [\d.]+ MiB"
 
 
@@ -38,15 +44,15 @@ async def take(text: str) -> None:
 
 
 @task(name="give")
-async def give() -> str:
-    return "x" * (MAX_RESULT_BYTES - 2)
+async def give(size: int = LARGE_VALUE_BYTES) -> str:
+    return "x" * (size - 2)
 
 
 @task(name="save")
 async def save(count: int) -> None:
     steps = AsyncSteps()
     for number in range(count):
-        await steps.run(f"part {number}", asyncio.sleep, 0, "x" * (MAX_VALUE_BYTES - 1000))
+        await steps.run(f"part {number}", asyncio.sleep, 0, "x" * (LARGE_VALUE_BYTES - 1000))
     await steps.sleep("reload", 0.01)
 
 
@@ -81,6 +87,7 @@ WORK = {
     "claims": lambda: ([*largest_jobs(8), take.job("small")], 0),
     "claims of two queues": lambda: (largest_jobs(8) + largest_jobs(8, "other"), 0),
     "results": lambda: ([give.job() for _ in range(32)], 0),
+    "the largest result": lambda: ([give.job(MAX_RESULT_BYTES)], 0),
     "steps of many jobs": lambda: ([save.job(1) for _ in range(16)], 0),
     "steps of one job": lambda: ([save.job(MOST_STEPS)], 0),
     "follow-ups": lambda: ([spread.job("default") for _ in range(2)], 8),

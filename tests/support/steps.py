@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 
 from leaseforge.core.queries.steps import list_steps
+from leaseforge.core.transitions.child_pages import load_large_steps, stage_children
 from leaseforge.core.transitions.steps import load_steps_call, save_step_call
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.claim import Claim
@@ -15,7 +16,7 @@ from leaseforge.model.jobs import NewJob, Parent, ResultCode
 from leaseforge.model.retry_policy import Continue, revision_of
 from leaseforge.model.steps import Child, Step, StepError, StepKind, StoredSteps, Wait
 from leaseforge.model.validation import new_job
-from tests.support.live_queue import LiveQueue
+from tests.support.live_queue import LiveQueue, replies_lost
 
 HOUR_MS = 3_600_000
 
@@ -31,8 +32,9 @@ def save(queue: LiveQueue, job: Claim, name: str, outcome: bytes | StepError = b
 
 
 def load(queue: LiveQueue, job: Claim) -> StoredSteps:
-    stored = queue.run(load_steps_call(queue.name, job.id, job.token))
-    assert stored is not None
+    first = queue.run(load_steps_call(queue.name, job.id, job.token))
+    stored = queue.run(load_large_steps(queue.name, job.id, job.token, first))
+    assert isinstance(stored, StoredSteps)
     return stored
 
 
@@ -54,6 +56,15 @@ def start_children(queue: LiveQueue, parent: Claim, queues: Sequence[str], kept:
     wait = Wait(StepKind.CHILDREN, "map", HOUR_MS, children=(*kept, *(Child(job.id, job.queue) for job in jobs)))
     queue.settle(parent, Outcome.SUSPEND, wait=wait, follow_ups=jobs)
     return [job.id for job in jobs]
+
+
+def stage(queue: LiveQueue, parent: Claim, there: LiveQueue, count: int, kept: Sequence[Child] = ()) -> Wait:
+    """Stores the pages of the step `map` with `count` new children. Returns the wait that starts them."""
+    jobs = [child_of(parent, there.name) for _ in range(count)]
+    children = (*kept, *(Child(job.id, job.queue) for job in jobs))
+    wait = Wait(StepKind.CHILDREN, "map", HOUR_MS, children=children)
+    pages = queue.run(replies_lost(stage_children(queue.name, parent.id, parent.token, wait, jobs)))
+    return Wait(StepKind.CHILDREN, "map", HOUR_MS, children=children, pages=pages)
 
 
 def steps_of(queue: LiveQueue, job_id: str) -> dict[str, Step]:

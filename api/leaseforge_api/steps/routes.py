@@ -5,10 +5,12 @@ from litestar.params import FromPath, JSONBody
 from msgspec import UNSET
 
 from leaseforge.core.queries.steps import MAX_APPROVALS, list_approvals, list_steps
+from leaseforge.model.steps import MAX_VALUE_BYTES
 from leaseforge_api.action_access import performs
 from leaseforge_api.dependencies import ActionCtx, PageDep, ReaderDep, StoreDep
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.paging import PageResponse, QueueFilter
+from leaseforge_api.server.bodies import ENVELOPE_BYTES
 from leaseforge_api.steps.schemas import (
     ApprovalResponse,
     DecisionRequest,
@@ -47,7 +49,12 @@ async def show(job_id: FromPath[str], number: FromPath[int], reader: ReaderDep) 
     return await run_sized(len(found.value or b""), step_response, found.step, found.value)
 
 
-@post("/jobs/{job_id:str}/signals", summary="Signal a job", **performs(catalog.JOB_SIGNAL, status_code=204))
+@post(
+    "/jobs/{job_id:str}/signals",
+    summary="Signal a job",
+    request_max_body_size=MAX_VALUE_BYTES + ENVELOPE_BYTES,
+    **performs(catalog.JOB_SIGNAL, status_code=204),
+)
 async def signal(job_id: FromPath[str], data: JSONBody[SignalRequest], context: ActionCtx) -> None:
     """Gives a job the value that it waits for, or will wait for. Producers can signal only their own jobs.
 

@@ -12,7 +12,7 @@ from leaseforge_control.masking import shown
 
 
 class SignalRequest(Struct, frozen=True, forbid_unknown_fields=True):
-    """The name of the signal, and the JSON value of at most 256 KiB that the task gets. Default: null."""
+    """The name of the signal, and the JSON value of at most 8 MiB that the task gets. Default: null."""
 
     name: Annotated[str, Meta(examples=["picked up"])]
     value: Annotated[Raw | UnsetType, Meta(examples=[{"parcel": "JD0146"}])] = UNSET

@@ -14,7 +14,8 @@ from leaseforge.model.json_depth import MAX_JSON_DEPTH, describe_lone_surrogate
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 from leaseforge_control.jobs.exported_job import ExportedJob
 
-MAX_LINE_LENGTH = 4 * 1024 * 1024
+MAX_LINE_LENGTH = 16 * 1024 * 1024
+"""Room for an exported job with the largest payload and result, also in Base64."""
 _MAX_NAMES = 10
 """Unknown fields that the warnings for one line name."""
 

@@ -1,6 +1,7 @@
 """One step of a job, and the answers to its wait."""
 
 from collections.abc import Awaitable
+from heapq import nsmallest
 from typing import Any
 
 from litestar import Response, get, post
@@ -33,6 +34,7 @@ from leaseforge_control.reads.reader import VisibleStep
 
 _STEP = "/jobs/{job_id:str}/steps/{number:int}"
 _INFO = PageInfo("Step", "jobs")
+_MAX_LISTED_CHILDREN = 200
 
 
 class DecisionForm(Struct, frozen=True):
@@ -54,6 +56,9 @@ async def show_step(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> R
         "job": job,
         "step": found.step,
         "summary": summary,
+        "children": nsmallest(
+            _MAX_LISTED_CHILDREN, found.step.children, key=lambda child: (not child.error, child.state == "completed")
+        ),
         "value": shown,
         "is_hidden": has_value and found.is_hidden,
     }

@@ -10,7 +10,8 @@ from msgspec import inspect
 from leaseforge.common.typed_text import trim, unquote
 from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.steps import MAX_VALUE_BYTES, Step
+from leaseforge.model.limits import LARGE_VALUE_BYTES
+from leaseforge.model.steps import Step
 from leaseforge.model.value_shapes import read_shape
 from leaseforge_console.job_detail.json_text import check_unmasked, find_json_error
 from leaseforge_console.payloads import visible
@@ -70,8 +71,8 @@ def read_signal(typed: str, step: Step) -> bytes:
         problem = _find_problem(decode, readings[0]) if text.startswith(("{", "[")) else ""
         expected = f"{'The' if text else 'Enter a value. The'} task expects {_describe_type(step)}"
         raise _bad_value(f"{expected}. {problem}" if problem else expected)
-    if len(value) > MAX_VALUE_BYTES:
-        raise _bad_value(f"must be at most {MAX_VALUE_BYTES:,} bytes")
+    if len(value) > LARGE_VALUE_BYTES:
+        raise _bad_value(f"must be at most {LARGE_VALUE_BYTES:,} bytes")
     check_unmasked(value.decode(), "value")
     return value
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import leaseforge
 from leaseforge.celery.serialization import add_meta, take_meta
-from leaseforge.model.limits import MAX_ERROR_ARGS_BYTES, MAX_RESULT_BYTES
+from leaseforge.model.limits import LARGE_VALUE_BYTES, MAX_ERROR_ARGS_BYTES
 from leaseforge.model.payloads import decode_result, encode_json
 from leaseforge.tasks.current import run_state
 
@@ -24,8 +24,8 @@ class Dropped:
 def report_state(ctx: leaseforge.Context, state: str, meta: object) -> None:
     """Stores a state, and shows `current` of `total` as progress. Raises EncodeError."""
     stored = encode_json(add_meta({"state": state, "meta": repr(meta) if isinstance(meta, BaseException) else meta}))
-    if len(stored) > MAX_RESULT_BYTES:  # as with a result, only the caller that wants the value fails
-        stored = encode_json(add_meta({"state": state}, dropped=f"it is larger than {MAX_RESULT_BYTES // 1024} KiB"))
+    if len(stored) > LARGE_VALUE_BYTES:  # as with a result, only the caller that wants the value fails
+        stored = encode_json(add_meta({"state": state}, dropped=f"it is larger than {LARGE_VALUE_BYTES // 1024} KiB"))
     run_state(ctx).report_value("task_state", stored)
     match meta:
         case {"current": int(current) | float(current), "total": int(total) | float(total)} if 0 <= current <= total:

@@ -11,6 +11,8 @@ class ResultCode(StrEnum):
     DUPLICATE = "duplicate"
     """An earlier, equal request stored the job. Nothing was stored again."""
     REFUSED = "refused"
+    FULL = "full"
+    """Redis has too little memory for a large value or map. Nothing was stored."""
     FENCED = "fenced"
     """The caller no longer holds the job's lease. Nothing changed."""
     CANCELLED = "cancelled"

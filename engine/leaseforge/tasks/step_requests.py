@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 import msgspec
 
-from leaseforge.model.jobs import ResultCode
-from leaseforge.model.steps import Child, StepError, StoredSteps
+from leaseforge.model.jobs import NewJob, ResultCode
+from leaseforge.model.steps import Child, StepError, StoredSteps, Wait
 
 
 class LoadSteps(msgspec.Struct, frozen=True, tag=True):
@@ -31,6 +31,13 @@ class RetryChildren(msgspec.Struct, frozen=True, tag=True):
     replaced: tuple[Child, ...] = ()
 
 
+class StageChildren(msgspec.Struct, frozen=True, tag=True):
+    """Stores the children of a large wait in pages, before the job suspends."""
+
+    wait: Wait
+    jobs: tuple[NewJob, ...]
+
+
 class ReviewSignal(msgspec.Struct, frozen=True, tag=True):
     """Notes why the value of a wait does not fit its type. Without a `rejection`, the task has accepted it."""
 
@@ -39,20 +46,21 @@ class ReviewSignal(msgspec.Struct, frozen=True, tag=True):
     rejection: str = ""
 
 
-StepRequest = LoadSteps | SaveStep | RetryChildren | ReviewSignal
+StepRequest = LoadSteps | SaveStep | RetryChildren | StageChildren | ReviewSignal
 
 
 class StepReply(msgspec.Struct, frozen=True):
     """`fault` says why the call itself failed. `missing_children` are the ids of the children that no longer exist.
 
-    `code` is ok, refused (no room left), fenced (the attempt must stop) or conflict (the task must start again).
-    A `fault` fails the attempt, except with conflict.
+    `code` is ok, refused (the job has no room), full (Redis has none), fenced (the attempt must stop) or conflict (the
+    task must start again). A `fault` fails the attempt, except with conflict.
     """
 
     code: ResultCode = ResultCode.OK
     steps: StoredSteps | None = None
     fault: str = ""
     missing_children: frozenset[str] = frozenset()
+    pages: int = 0
     finished_steps: dict[str, int] = {}
     """By the id of each replaced child that has any."""
 

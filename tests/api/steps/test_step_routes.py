@@ -97,7 +97,7 @@ async def test_the_first_signal_stands_and_stays_out_of_the_audit_trail(client, 
 
 @pytest.mark.parametrize(
     ("body", "field"),
-    [({"name": " "}, "name"), ({"value": 1}, "name"), ({"name": "wait", "value": "x" * 262_144}, "value")],
+    [({"name": " "}, "name"), ({"value": 1}, "name"), ({"name": "wait", "value": "x" * 2**23}, "value")],
     ids=["blank", "no name", "large"],
 )
 async def test_a_bad_signal_names_its_field_and_changes_nothing(client, admin, queue, body, field):

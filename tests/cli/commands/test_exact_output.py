@@ -22,9 +22,9 @@ def test_long_numbers_are_not_rounded(run, payload):
         assert payload.strip("[]") in run("jobs", "show", job_id, *options).out
 
 
-@pytest.mark.parametrize("size", [MAX_VALUE_BYTES, 2**21])
+@pytest.mark.parametrize("size", [MAX_VALUE_BYTES, 2 * MAX_VALUE_BYTES])
 def test_a_large_signal_names_the_limit_of_signals(run, size):
-    assert "larger than 256 KiB" in run("jobs", "signal", "any", "paid", f'"{"a" * size}"').err
+    assert "larger than 8 MiB" in run("jobs", "signal", "any", "paid", f'"{"a" * size}"').err
 
 
 def test_the_api_trims_a_type(run):

@@ -5,14 +5,15 @@ import time
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job
+from leaseforge.core.transitions.follow_ups import advance_children_call
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, requeue_job
 from leaseforge.core.transitions.steps import decide_step, skip_step
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.steps import MAX_STEPS, StepError, StepKind
 from tests.console.browsing import words
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
-from tests.support.steps import pass_deadline, save, start, start_children, steps_of, suspend
+from tests.support.steps import pass_deadline, save, stage, start, start_children, steps_of, suspend
 
 MARKUP = "<i>x</i>"
 
@@ -227,3 +228,32 @@ async def test_a_linked_row_counts_the_children_that_the_timeline_leaves_out(vie
 
     assert links == ([(f"{page}/steps/1", text)] if text else [])
     assert f"{count} child jobs" in await viewer.text(f"{page}/steps/1")
+
+
+@pytest.mark.slow
+async def test_step_of_a_large_map_lists_its_failed_child_first_and_links_to_the_rest(viewer, queue):
+    job = start(queue)
+    wait = stage(queue, job, queue, 201)
+    queue.settle(job, Outcome.SUSPEND, wait=wait)
+    while queue.run(advance_children_call(queue.name)):
+        pass
+    queue.run(cancel_job(wait.children[-1].id, action_id="op"))
+
+    page = (await viewer.get(f"/console/jobs/{job.id}/steps/1")).text
+
+    listed = re.findall(r'class="row mono" href="/console/jobs/([^"]+)"', page)
+    assert listed == [child.id for child in (wait.children[-1], *wait.children[:199])]
+    assert ("201 child jobs" in words(page), f"family%3A{job.id}" in page) == (True, True)
+
+
+@pytest.mark.slow
+async def test_page_shows_the_masked_start_of_a_large_result_until_the_job_runs_again(operator, queue):
+    job = start(queue)
+    queue.settle(job, Outcome.COMPLETE, result=b'{"password": "hunter2", "text": "first %b"}' % (b"x" * 300_000))
+    page = f"/console/jobs/{job.id}"
+
+    texts = [await operator.text(page) for _ in range(2)]
+    queue.run(requeue_job(job.id, action_id="op"))
+
+    assert [("first xxx" in text, "hunter2" in text) for text in texts] == [(True, False)] * 2
+    assert "first xxx" not in await operator.text(page)

@@ -42,7 +42,7 @@ async def test_a_client_answers_waits_reads_steps_and_retries_from_one(client: A
     assert await client.steps(job.id) == [charge]
 
 
-@pytest.mark.parametrize("value", [object(), float("nan"), "x" * 300_000], ids=["object", "nan", "large"])
+@pytest.mark.parametrize("value", [object(), float("nan"), "x" * 2**23], ids=["object", "nan", "large"])
 async def test_a_value_that_cannot_be_stored_is_named(client: Any, live_queue: LiveQueue, value: object) -> None:
     job_id = live_queue.add()
 

@@ -40,7 +40,7 @@ def parse_total(order: dict[str, Any]) -> str:
 
 @task()
 def return_too_much() -> str:
-    return "x" * 300_000
+    return "x" * 2**23
 
 
 NOT_JSON = {"uuid": uuid4(), "date": [date(2030, 1, 31)], "decimal": {"total": Decimal(1)}, "bytes": b"\xff"}

@@ -108,14 +108,14 @@ def test_system_exit_fails_the_job(is_async):
 def test_results_of_children_count_towards_the_limit_of_the_parent():
     @task
     def large() -> str:
-        return "x" * 250_000
+        return "x" * 8_000_000
 
     @task
     def parent():
-        results = Steps().map("all", [large.job()] * 18, return_exceptions=True)
-        return [result.kind for result in results if isinstance(result, StepFailed)]
+        Steps().map("all", [large.job()] * 5, return_exceptions=True)
 
-    assert parent.enqueue().result() == ["bad_step"] * 2
+    with pytest.raises(JobFailed, match="more than 32 MiB"):
+        parent.enqueue().result()
 
 
 def test_old_failures_keep_their_exception_but_not_its_variables(monkeypatch):

@@ -128,9 +128,9 @@ async def test_few_children_start_at_a_time_and_serve_all_that_wait(running: Run
 
 
 async def test_a_payload_and_a_result_of_the_largest_size_pass(shared: Runner) -> None:
-    assert (await shared.settlement("echo", os.urandom(1024 * 1024))).error_kind == "result_too_large"
-    body = os.urandom(MAX_RESULT_BYTES)
+    body = os.urandom(1024 * 1024)
     assert (await shared.settlement("echo", body)).result == body
+    assert len((await shared.settlement("big", str(MAX_RESULT_BYTES).encode())).result) == MAX_RESULT_BYTES
     assert (await shared.settlement("big", str(MAX_RESULT_BYTES + 1).encode())).error_kind == "result_too_large"
     assert shared.attempts.child_processes == 1
 

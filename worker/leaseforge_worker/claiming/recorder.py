@@ -17,6 +17,7 @@ from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.dead_jobs import DeadJobReporter
 from leaseforge_worker.claiming.job_lines import JobLines
 from leaseforge_worker.jobs.job import ClaimedJob
+from leaseforge_worker.jobs.outcomes import RESULT_TOO_LARGE
 from leaseforge_worker.monitoring.monitor import Monitor
 
 log = structlog.get_logger()
@@ -81,6 +82,8 @@ class JobRecorder:
             self.metrics.ended(ended_as, answer.states.count(ended_as))
         attempts = self.metrics.attempts
         for job, settlement, code, state in zip(jobs, settlements, answer.settled, answer.states, strict=True):
+            if state is JobState.DEAD and settlement.outcome is Outcome.COMPLETE:
+                settlement = _refused_result(settlement)
             if self._traces is not None:
                 self._traces.settled(job, settlement, code, state)
             if code is not ResultCode.FENCED:  # without a state, the first reply was lost
@@ -136,6 +139,14 @@ class JobRecorder:
             log.warning(log_events.JOB_FAILED, **log_fields)
         elif state is not JobState.CANCELLED:
             log.warning(log_events.JOB_FAILED, delay_ms=settlement.delay_ms, **log_fields)
+
+
+def _refused_result(completion: Settlement) -> Settlement:
+    """Describes the failure that settle.lua has stored in place of a large result."""
+    kind, message = RESULT_TOO_LARGE, "Redis has no room for the result"
+    return Settlement(
+        completion.id, completion.token, Outcome.FAIL, error_kind=kind, error_message=message, permanent=kind
+    )
 
 
 def _leaves_no_retry(job: ClaimedJob, settlement: Settlement) -> bool:

@@ -2,6 +2,8 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
 from typing import Any, Literal
 
 from leaseforge.core.queries.find_queues import find_queues_with
@@ -40,6 +42,27 @@ def get_job_summary(job_id: str, *, queue: str | None = None, with_deleted: bool
     return (yield from _job(job_id, queue, content=False, with_deleted=with_deleted))
 
 
+def get_job_without_large_result(job_id: str) -> Plan[tuple[Job, bool]]:
+    """One job, also a deleted one, and whether its result was left out for its size. Raises JobNotFound."""
+
+    def read(queue: str, raw: Sequence[Any]) -> tuple[Job, bool] | None:
+        job = job_reader(queue, job_id)(raw)
+        return None if job is None else (job, b"result_size" in raw[0][::2])
+
+    names = (yield from find_queues_with(f"job:{job_id}")) if is_job_id(job_id) else []
+    args = (("id", job_id), ("content", 2), ("max_bytes", 0))
+    replies = yield from Pipeline([script_call("read_job", name, args, partial(read, name)) for name in names])
+    if not any(replies):
+        raise JobNotFound(job_id)
+    found: tuple[Job, bool] = max(filter(None, replies), key=lambda reply: _rank(reply[0]))
+    return found
+
+
+def _rank(job: Job) -> tuple[bool, datetime | None]:
+    """An id may be in use again in another queue. Then the newest job counts, and deleted ones come last."""
+    return job.state is not JobState.DELETED, job.created_at
+
+
 def _job(job_id: str, queue: str | None, *, content: bool, with_deleted: bool = False) -> Plan[Job]:
     if is_job_id(job_id):
         for job in (yield from find_jobs_by_id(job_id, queue, content=content, with_deleted=with_deleted)):
@@ -51,9 +74,8 @@ def find_jobs_by_id(job_id: str, queue: str | None, *, content: bool, with_delet
     """The jobs with this id in `queue`, or else in all queues. The newest is first, and deleted ones are last."""
     names = [queue] if queue is not None else (yield from find_queues_with(f"job:{job_id}"))
     replies = yield from Pipeline([job_call(name, job_id, content=content) for name in names])
-    # An id may be in use again in another queue.
     jobs = [job for job in replies if job and (with_deleted or job.state is not JobState.DELETED)]
-    return sorted(jobs, key=lambda job: (job.state is not JobState.DELETED, job.created_at), reverse=True)
+    return sorted(jobs, key=_rank, reverse=True)
 
 
 def read_whole_jobs(jobs: Sequence[Job]) -> Plan[list[Job]]:

@@ -5,6 +5,7 @@ from typing import Any
 
 from leaseforge.core.queries.jobs import Page, check_page, get_job_summary
 from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.core.queries.step_pages import Outline, read_one_step, read_outline, read_summaries, read_values
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.names import check_queue_name, is_job_id
 from leaseforge.model.steps import MAX_STEPS, OpenApproval, Step, StepNotFound, StoredSteps, check_step, read_steps
@@ -23,7 +24,7 @@ def list_steps(
     """
     check_page(offset, limit, max_limit=MAX_STEPS)
     queue = yield from find_queue(job_id, queue, with_deleted=True)
-    stored = yield from steps_call(queue, job_id, with_values=with_values)
+    stored = yield from read_job_steps(queue, job_id, with_values=with_values)
     if stored is None:
         raise JobNotFound(job_id)
     steps = tuple(stored.steps.values())
@@ -33,11 +34,23 @@ def list_steps(
 def get_step(job_id: str, step: int | str, *, queue: str | None = None) -> Plan[Step]:
     """The step with a number or name, with its value. Raises JobNotFound, StepNotFound."""
     step = check_step(step)
-    page = yield from list_steps(job_id, queue=queue, limit=MAX_STEPS, with_values=True)
-    for found in reversed(page.items):
-        if step in (found.number, found.name):
+    queue = yield from find_queue(job_id, queue, with_deleted=True)
+    while (outline := (yield from steps_call(queue, job_id, with_values=True))) is not None:
+        matches = [each for each in read_steps(outline.fields).steps.values() if step in (each.number, each.name)]
+        if not matches:
+            raise StepNotFound(job_id, step)
+        if found := (yield from read_one_step(queue, job_id, outline, matches[-1])):
             return found
-    raise StepNotFound(job_id, step)
+    raise JobNotFound(job_id)
+
+
+def read_job_steps(queue: str, job_id: str, *, with_values: bool) -> Plan[StoredSteps | None]:
+    """All steps of a job, or None if the queue does not have the job."""
+    while (outline := (yield from steps_call(queue, job_id, with_values=with_values))) is not None:
+        fields = yield from (read_values if with_values else read_summaries)(queue, job_id, outline)
+        if fields is not None:
+            return read_steps(fields)
+    return None
 
 
 def list_approvals(queue: str | None = None, *, offset: int = 0, limit: int = 50) -> Plan[Page[OpenApproval]]:
@@ -57,9 +70,10 @@ def find_queue(job_id: str, queue: str | None, *, with_deleted: bool = False) ->
     return (yield from get_job_summary(job_id, with_deleted=with_deleted)).queue
 
 
-def steps_call(queue: str, job_id: str, *, with_values: bool) -> Call[StoredSteps | None]:
-    """All steps of a job, or None if the queue does not have the job."""
-    return script_call("read_steps", queue, (("id", job_id), ("with_values", int(with_values))), read_steps_reply)
+def steps_call(queue: str, job_id: str, *, with_values: bool) -> Call[Outline | None]:
+    """The outline of a job's steps, or None if the queue does not have the job."""
+    args = (("id", job_id), ("with_values", int(with_values)))
+    return script_call("read_steps", queue, args, lambda raw: None if raw is None else read_outline(raw))
 
 
 def approvals_call(queue: str, limit: int) -> Call[tuple[int, list[OpenApproval]]]:
@@ -73,10 +87,3 @@ def approvals_call(queue: str, limit: int) -> Call[tuple[int, list[OpenApproval]
         ]
 
     return script_call("read_approvals", queue, (("limit", limit),), read)
-
-
-def read_steps_reply(raw: Sequence[bytes] | None) -> StoredSteps | None:
-    """Reads a reply with the fields and values of a job's steps, or nil."""
-    if raw is None:
-        return None
-    return read_steps({name.decode(errors="replace"): value for name, value in zip(raw[::2], raw[1::2], strict=True)})

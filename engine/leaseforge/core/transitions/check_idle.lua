@@ -26,7 +26,8 @@ local function check_idle(K, A)
   end
   local stats = prefix .. 'stats:10:'
   if redis.call('EXISTS', prefix .. 'ready', prefix .. 'running', prefix .. 'outbox', prefix .. 'freed_keys',
-    prefix .. 'deleted', stats .. text(bucket), stats .. text(bucket - 1), stats .. text(bucket - 2)) > 0 then
+    prefix .. 'deleted', prefix .. 'index:paging', stats .. text(bucket),
+    stats .. text(bucket - 1), stats .. text(bucket - 2)) > 0 then
     return 0
   end
   local timers = { prefix .. 'scheduled', prefix .. 'retrying', prefix .. 'schedules', prefix .. 'reports' }

@@ -6,7 +6,7 @@ remembers the id of the last entry that it has copied, the cursor.
 
 import struct
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
@@ -19,6 +19,7 @@ from leaseforge.core.queries.journal import (
     system_setting_call,
 )
 from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.core.queries.step_pages import Outline, copy_fields, decode_names
 from leaseforge.core.transitions.journal_setting import (
     adopt_journal_setting,
     queue_setting_call,
@@ -126,10 +127,17 @@ def read_records(queue: str, ids: Sequence[str]) -> Plan[list[JobRecord | None]]
         return []
     asked = ids[: limits.CHUNK]
 
-    def read(raw: Sequence[Any]) -> list[JobRecord | None]:
-        return [_read_record(job_id, row) for job_id, row in zip(asked, raw, strict=False)]
+    def read(raw: Sequence[Any]) -> tuple[list[JobRecord | None], list[str]]:
+        records = [_read_record(job_id, row) for job_id, row in zip(asked, raw, strict=False)]
+        return records, decode_names(raw[-1][5]) if raw[-1] else []
 
-    return (yield from script_call("read_records", queue, (), read, list(asked)))
+    while True:
+        records, names = yield from script_call("read_records", queue, (), read, list(asked))
+        last = records[-1]
+        if last is None or not names:
+            return records
+        if steps := (yield from copy_fields(queue, last.id, Outline(dict(last.steps or {}), names))):
+            return [*records[:-1], replace(last, steps=steps)]
 
 
 def trim_changes(queue: str, up_to: str) -> Plan[None]:
@@ -247,7 +255,7 @@ def _changes_call(queue: str, after: str, limit: int) -> Call[Changes | None]:
 def _read_record(job_id: str, row: Sequence[Any]) -> JobRecord | None:
     if not row:
         return None
-    packed, payload, result, due_at, steps = row
+    packed, payload, result, due_at, steps, _ = row
     fields = _unpack_fields(packed)
     payload = fields.pop("payload", payload)
     if due_at is not None:

@@ -2,7 +2,7 @@
 --
 -- keys guard, scheduled, retrying
 -- ARGV[1...] id text
--- returns per job: fields and values of the record as msgpack, payload unless it is in the record, result or nil, due time or nil, steps as msgpack or nil; an empty list if there is no such job. Stops after 4 MiB, so there may be fewer jobs than ids
+-- returns per job: fields and values of the record as msgpack, payload unless it is in the record, result or nil, due time or nil, steps as msgpack or nil, names of all fields of the steps if those are only their outline; an empty list if there is no such job. Stops after 4 MiB or an outline, so there may be fewer jobs than ids
 -- flags no-writes
 -- uses queue
 local RECORDS_BYTES = 4194304
@@ -13,6 +13,17 @@ local function field_of(record, name)
       return record[i + 1]
     end
   end
+end
+
+local function read_steps_or_outline(id, record)
+  if not field_of(record, 'steps') then
+    return false, {}
+  elseif has_small_steps(id, field_of(record, 'step_bytes')) then
+    local steps = ignore_damage(redis.pcall('HGETALL', steps_key(id)))
+    return cmsgpack.pack(steps.err and {} or steps), {}
+  end
+  local outline, names = read_outline(id)
+  return cmsgpack.pack(outline), names
 end
 
 local function read_records(K, A)
@@ -26,11 +37,10 @@ local function read_records(K, A)
       local content = redis.call('MGET', key .. ':in', key .. ':out')
       local state = field_of(record, 'state')
       local due = (state == 'scheduled' or state == 'retrying') and redis.call('ZSCORE', K[state], A.id[i])
-      local steps = field_of(record, 'steps') and ignore_damage(redis.pcall('HGETALL', steps_key(A.id[i])))
-      steps = steps and cmsgpack.pack(steps.err and {} or steps) or false
-      reply[i] = { cmsgpack.pack(record), content[1], content[2], due, steps }
+      local steps, names = read_steps_or_outline(A.id[i], record)
+      reply[i] = { cmsgpack.pack(record), content[1], content[2], due, steps, names }
       bytes = bytes + #(content[1] or '') + #(content[2] or '') + #(steps or '')
-      if bytes > RECORDS_BYTES then
+      if bytes > RECORDS_BYTES or names[1] then
         break
       end
     end

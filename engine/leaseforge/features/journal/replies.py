@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from leaseforge.core.queries.steps import steps_call
+from leaseforge.core.queries.steps import read_job_steps
 from leaseforge.core.transitions.children import search_all_queues
 from leaseforge.core.transitions.steps import receive_replies_call
 from leaseforge.features.journal.changes import JobRecord
@@ -35,7 +35,7 @@ async def _read_open_children(store: Store, queue: str, parents: Sequence[str]) 
     """Returns the parent of each child without an outcome, by the child's queue and id."""
     found: dict[str, dict[str, str]] = {}
     for parent in parents:
-        stored = await store.run(steps_call(queue, parent, with_values=False))
+        stored = await store.run(read_job_steps(queue, parent, with_values=False))
         for step in stored.steps.values() if stored else ():
             for child in step.children:
                 if child.state == "open":

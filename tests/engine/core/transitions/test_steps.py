@@ -68,7 +68,7 @@ def test_a_stale_worker_cannot_save_load_or_suspend(live_queue: LiveQueue) -> No
 
     with live_queue.unchanged(fenced=1):
         assert save(live_queue, stale, "charge") is ResultCode.FENCED
-        assert live_queue.run(load_steps_call(live_queue.name, stale.id, stale.token)) is None
+        assert live_queue.run(load_steps_call(live_queue.name, stale.id, stale.token)) is ResultCode.FENCED
         assert suspend(live_queue, stale, StepKind.SLEEP) is ResultCode.FENCED
 
 

@@ -3,12 +3,8 @@
 
 -- Unpacks the follow-ups of one job: strings with their lengths in front, first the queue, then the arguments of
 -- enqueue. Returns `own`, the arguments for this queue, and `outgoing`, the jobs for the outbox. Raises if they
--- cannot be stored. Returns nil if the token is stale.
-local function read_follow_ups(K, parent, token, packed)
-  local job = load_claimed_job(parent, token)
-  if not job then
-    return nil
-  end
+-- cannot be stored.
+local function read_follow_ups(K, parent, packed)
   local at, fields, own, outgoing = 1, {}, {}, {}
   while at <= #packed do
     fields[#fields + 1], at = struct.unpack('>I4c0', packed, at)

@@ -7,6 +7,17 @@ local DROP_DETAILS_ABOVE = 0.7
 local DROP_COMPLETED_ABOVE = 0.95
 local STORE_NO_DETAILS_ABOVE = 0.98
 
+-- Large workflows leave the rest of the memory to other jobs. A map has cost nothing yet, so it yields first. The result
+-- of a child has been accepted once, so its copy in the parent yields last.
+local NO_LARGE_MAP_ABOVE = 0.6
+local NO_LARGE_VALUE_ABOVE = 0.7
+local NO_LARGE_REPLY_ABOVE = 0.8
+
+-- model/limits.py has the same number.
+local LARGE_VALUE_BYTES = 262144
+-- Beyond this total, each further value of a job counts as large.
+local LARGE_TOTAL_BYTES = 4194304
+
 local RECHECK_MS = 100
 
 local memory
@@ -30,6 +41,19 @@ end
 local function memory_above(share, extra_bytes)
   local excess = read_memory().used + (extra_bytes or 0) - share * memory.limit
   return memory.limit > 0 and excess > 0 and excess or nil
+end
+
+local function is_large(step_bytes, value)
+  return #value > LARGE_VALUE_BYTES or (value ~= '' and int_or_zero(step_bytes) + #value > LARGE_TOTAL_BYTES)
+end
+
+-- Returns whether a job may store a large value. The job is then marked, so that it goes first once it has completed.
+local function admit_large_value(id, share)
+  if memory_above(share) then
+    return false
+  end
+  redis.call('HSET', record_key(id), 'large', '1')
+  return true
 end
 
 -- Returns whether running jobs must store no new details. INFO would make a failure a tenth more expensive, so the queue

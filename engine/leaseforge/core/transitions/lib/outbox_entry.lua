@@ -4,12 +4,13 @@
 -- The origin is the id of the parent for a follow-up, `move:<position>` for a moved job, or `reply:` or `cancel:` for a
 -- message of children.lua.
 
+-- One expression copies a large payload once. `table.concat` would copy it three times.
 local function pack_entry(strings)
-  local parts = {}
-  for i, value in ipairs(strings) do
-    parts[i] = struct.pack('>I4', #value) .. value
+  local function length(i)
+    return struct.pack('>I4', #strings[i])
   end
-  return table.concat(parts)
+  return length(1) .. strings[1] .. length(2) .. strings[2] .. length(3) .. strings[3] .. length(4) .. strings[4]
+    .. length(5) .. strings[5] .. length(6) .. strings[6] .. length(7) .. strings[7] .. length(8) .. strings[8]
 end
 
 -- `kind` is follow_up, move, reply or cancel. `batch` is the name of the job's batch, or nil.

@@ -2,7 +2,7 @@
 -- uses rewind
 local FIELDS_OF_LAST_RUN = { 'failures', 'recoveries', 'error', 'error_kind', 'reason', 'fp', 'finished_at', 'progress',
   'progress_at', 'earlier_failures', 'expires_at', 'not_started', 'deferred_at', 'changed_types', 'task_state',
-  'error_args' }
+  'result_size', 'error_args' }
 
 -- Replaces a payload, with its size and its search tags.
 local function edit_payload(id, payload, search)

@@ -84,12 +84,13 @@ end
 
 -- Returns the bytes that removing a completed job frees: none while `keep_result` holds it.
 local function completed_job_bytes(id)
-  local _, keep_until, step_bytes, size = unpack(read_record(id, 'keep_until', 'step_bytes', 'size') or {})
+  local record = read_record(id, 'keep_until', 'step_bytes', 'size', 'result_size')
+  local _, keep_until, step_bytes, size, result_size = unpack(record or {})
   if int_or_zero(keep_until) > NOW then
     return 0
   end
   local payload_bytes = size and int_or_zero(size) or #(redis.call('MGET', record_key(id) .. ':in')[1] or '')
-  local result_bytes = #(redis.call('MGET', record_key(id) .. ':out')[1] or '')
+  local result_bytes = result_size and int_or_zero(result_size) or #(redis.call('MGET', record_key(id) .. ':out')[1] or '')
   return RECORD_BYTES + int_or_zero(step_bytes) + payload_bytes + result_bytes
 end
 
@@ -97,6 +98,56 @@ end
 local function copied_until()
   local _, when_full = journal_setting()
   return when_full == 'refuse' and int_or_zero(string.match(read_meta().journaled or '', '^%d+')) or NOW
+end
+
+local MAX_LARGE_JOBS = 20
+-- limits.KEEP_RECENT_MS and limits.KEEP_ENDED_MS.
+local LARGE_RECENT_MS = 8000
+local LARGE_LISTED_MS = 86400000
+-- Sweeps remove large jobs of this age above this share of `maxmemory`. That makes room for those of other queues.
+local LARGE_UNREAD_MS = 600000
+local DROP_LARGE_ABOVE = 0.5
+
+-- Lists a completed job with large values. Entries of removed jobs stay until they are too old, or are picked.
+local function list_large_job(id)
+  local key = PREFIX .. 'index:large'
+  ignore_damage(redis.pcall('ZADD', key, NOW_TEXT, id))
+  ignore_damage(redis.pcall('ZREMRANGEBYSCORE', key, '-inf', text(NOW - LARGE_LISTED_MS)))
+  redis.call('PEXPIRE', key, text(LARGE_LISTED_MS))
+end
+
+-- Removes the oldest completed jobs with large values, while the server is above `share` with `extra_bytes`.
+local function remove_large_jobs(K, age_ms, share, extra_bytes)
+  if not memory_above(share, extra_bytes) or read_meta().keep or read_meta().keep_ms then
+    return
+  end
+  local key, before, ids = PREFIX .. 'index:large', '(' .. text(math.min(NOW - age_ms, copied_until())), {}
+  for _, id in ipairs(ignore_damage(redis.pcall('ZRANGE', key, '-inf', before, 'BYSCORE', 'LIMIT', 0, MAX_LARGE_JOBS))) do
+    if memory_above(share, extra_bytes) then
+      local bytes = redis.call('ZSCORE', K.completed, id) and completed_job_bytes(id) or 0
+      ids[#ids + 1], memory.used = bytes > 0 and id or nil, memory.used - bytes
+      redis.call('ZREM', key, id)
+    end
+  end
+  if ids[1] then
+    local removed = remove_ended(K, 'completed', ids)
+    count('trimmed', removed)
+    count_dropped('trimmed_early', removed)
+  end
+end
+
+-- For sweeps. Only queues with large jobs read the memory for it.
+local function trim_large_jobs(K)
+  if redis.call('EXISTS', PREFIX .. 'index:large') == 1 then
+    remove_large_jobs(K, LARGE_RECENT_MS, NO_LARGE_VALUE_ABOVE)
+    remove_large_jobs(K, LARGE_UNREAD_MS, DROP_LARGE_ABOVE)
+  end
+end
+
+-- Returns whether a job may store a large value, after it has made room.
+local function make_room_for_value(K, id)
+  remove_large_jobs(K, LARGE_RECENT_MS, NO_LARGE_VALUE_ABOVE)
+  return admit_large_value(id, NO_LARGE_VALUE_ABOVE)
 end
 
 -- Estimates the bytes that removing the oldest `jobs` completed jobs would free.

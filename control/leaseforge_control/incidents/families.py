@@ -1,4 +1,4 @@
-"""Finds the errors of child jobs that have made their parents fail, so that a family opens one incident."""
+"""Finds the errors of child jobs that have made their parents fail, so that one incident can cover both."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -32,7 +32,7 @@ def find_child_errors(groups: Sequence[ErrorGroup]) -> Plan[dict[ErrorGroup, Err
 
 
 def find_top(child_errors: Mapping[ErrorGroup, ErrorGroup], group: ErrorGroup) -> ErrorGroup:
-    """The error whose incident covers this one."""
+    """The error of the highest parents that have failed because of this one."""
     while group in child_errors:
         group = child_errors[group]
     return group

@@ -26,17 +26,17 @@ _BY_OVERLAP = {
 def check_stalls(stalls: Stalls, now: datetime) -> Iterator[Incident]:
     """Yields one incident for each stuck job type, blocked schedule, stalled batch and queue with blocked lines.
 
-    A stuck job has one incident, which also names the schedule, batch or line that it blocks.
+    A stuck job has one incident, which also names the schedule, batch or line that it blocks in its own queue.
     """
     blocked = [(each.job, _blocked_schedule(each, now)) for each in stalls.schedules]
     blocked += [(each.member, _stalled_batch(each, now)) for each in stalls.batches]
     blocked += [(each.job, _blocked_lines(each, now)) for each in stalls.lines]
     for stuck in stalls.jobs:
-        incident = _stuck_jobs(stuck)
-        effects = [f"{effect.title}." for job, effect in blocked if job.id == stuck.oldest.id]
+        incident, key = _stuck_jobs(stuck), (stuck.oldest.queue, stuck.oldest.id)
+        effects = [f"{effect.title}." for job, effect in blocked if (effect.queue, job.id) == key]
         yield replace(incident, cause=" ".join([incident.cause, *effects]))
-    stuck_ids = {stuck.oldest.id for stuck in stalls.jobs}
-    yield from (incident for job, incident in blocked if job.id not in stuck_ids)
+    named = {(stuck.oldest.queue, stuck.oldest.id) for stuck in stalls.jobs}
+    yield from (effect for job, effect in blocked if (effect.queue, job.id) not in named)
 
 
 def _stuck_jobs(stuck: StuckJobs) -> Incident:

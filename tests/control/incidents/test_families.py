@@ -66,7 +66,7 @@ async def test_the_parent_still_covers_its_child_when_their_dead_jobs_are_counte
     assert [each.subject for each in incidents if each.kind == "type_failing"] == ["order"]
 
 
-async def test_the_incident_names_only_the_queue_of_children_in_another_queue(store, queue, redis_url):
+async def test_children_in_another_queue_keep_their_incident(store, queue, redis_url):
     parent = start(queue, type="order")
     start_children(queue, parent, ["billing"])
     queue.run(forward_follow_ups(queue.name))
@@ -76,4 +76,7 @@ async def test_the_incident_names_only_the_queue_of_children_in_another_queue(st
     queue.make_due(parent.id)
     kill(queue, "order", permanent="step_failed")
 
-    assert "It comes from child jobs (in billing)." in (await find_causes(store))["order"]
+    assert await find_causes(store) == {
+        "order": "New error in line. It comes from child jobs (in billing). A retry runs them too.",
+        "child": "New error in billing.",
+    }

@@ -211,7 +211,7 @@ async def test_hung_job_has_one_incident_that_names_what_it_blocks(store, redis_
         info = await store.run(get_schedule("sync"))
         await store.run(record_run(info, NewRun(run_id(info, str(run)), now_ms + run, now_ms + 60_000)))
     await claim_next(store, "default")
-    await store.run(create_batch([new_job("echo", queue="mail")], new_job("report")))
+    await store.run(create_batch([new_job("echo", queue="mail")], new_job("report", queue="mail")))
     await claim_next(store, "mail")
 
     found = {incident.key: incident.cause for incident in await find(store, after_s=3601)}
@@ -219,6 +219,17 @@ async def test_hung_job_has_one_incident_that_names_what_it_blocks(store, redis_
     assert found.keys() == {"job_stuck:default:echo", "job_stuck:mail:echo"}
     assert found["job_stuck:default:echo"].endswith(" Schedule sync skips its runs.")
     assert found["job_stuck:mail:echo"].endswith(" The batch of report does not advance.")
+
+
+async def test_batch_keeps_its_incident_if_the_stuck_member_is_in_another_queue(store):
+    then = new_job("report", queue="billing")
+    await store.run(create_batch([new_job("echo", queue="mail")], then))
+    await claim_next(store, "mail")
+
+    found = {incident.key: incident.cause for incident in await find(store, after_s=3601)}
+
+    assert found.keys() == {"job_stuck:mail:echo", f"batch_stalled:billing:{then.id}"}
+    assert "report" not in found["job_stuck:mail:echo"]
 
 
 @pytest.fixture

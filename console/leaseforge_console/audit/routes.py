@@ -1,15 +1,28 @@
 """The audit log and its export."""
 
+import asyncio
 from dataclasses import replace
+from itertools import compress
 from typing import Annotated
 
 from litestar import Response, get
 from litestar.params import QueryParameter
 from litestar.response import Stream
 
+from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.core.queries.restorable import find_restorable
-from leaseforge.model.errors import BadInput
+from leaseforge.features.bulk.actions import get_operation
+from leaseforge.features.schedules.actions import find_schedule_queue
+from leaseforge.features.workers.queries import get_worker
+from leaseforge.model.errors import (
+    BadInput,
+    BulkNotFound,
+    JobNotFound,
+    LeaseforgeError,
+    ScheduleNotFound,
+    WorkerNotFound,
+)
 from leaseforge_api.dependencies import UsersDep
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -18,7 +31,7 @@ from leaseforge_auth.audit.lines import FILE_NAME, MEDIA_TYPE, as_line
 from leaseforge_auth.audit.search import Found, export, search
 from leaseforge_auth.errors import UserNotFound
 from leaseforge_console.audit.views import PAGE_SIZE, PARAMETERS, AuditQuery, AuditRow, audit_page
-from leaseforge_console.context import Ctx
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.forms import by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.list_parameters import refuse_unknown
@@ -36,7 +49,7 @@ async def show_audit(
     except BadInput as error:
         found, errors = Found((), 0, 0, None), by_field(error)
     page = audit_page(query, found, errors, is_first=before is None)
-    page = replace(page, rows=await _unlink_deleted_users(users, page.rows))
+    page = replace(page, rows=await _unlink_missing_targets(ctx, users, page.rows))
     if deletions := [row.deletion for row in page.rows if row.deletion]:
         queues = await ctx.store.run(list_queue_names())
         page = replace(page, restorable=await ctx.store.run(find_restorable(queues, deletions)))
@@ -55,14 +68,32 @@ async def export_audit(ctx: Ctx) -> Stream:
     return Stream((as_line(row) async for row in rows), media_type=MEDIA_TYPE, headers=headers)
 
 
-async def _unlink_deleted_users(users: Users, rows: list[AuditRow]) -> list[AuditRow]:
-    gone = set()
-    for path in {row.sentence.path for row in rows if row.sentence.path.startswith("/users/")}:
-        try:
-            await users.show(path.removeprefix("/users/"))
-        except UserNotFound:
-            gone.add(path)
-    return [replace(row, sentence=replace(row.sentence, path="")) if row.sentence.path in gone else row for row in rows]
+async def _unlink_missing_targets(ctx: RequestContext, users: Users, rows: list[AuditRow]) -> list[AuditRow]:
+    paths = list({row.sentence.path for row in rows})
+    missing = set(compress(paths, await asyncio.gather(*(_is_missing(ctx, users, path) for path in paths))))
+    return [
+        replace(row, sentence=replace(row.sentence, path="")) if row.sentence.path in missing else row for row in rows
+    ]
+
+
+async def _is_missing(ctx: RequestContext, users: Users, path: str) -> bool:
+    try:
+        match path.split("/")[1:]:
+            case "users", name:
+                await users.show(name)
+            case "jobs", job_id if ctx.reader.history is None:  # the journal keeps jobs that Redis has removed
+                await ctx.store.run(get_job_summary(job_id, with_deleted=True))
+            case "schedules", name:
+                await ctx.store.run(find_schedule_queue(name))
+            case "operations", operation_id:
+                await ctx.store.run(get_operation(operation_id))
+            case "workers", worker_id:
+                await ctx.store.run(get_worker(worker_id))
+    except UserNotFound, JobNotFound, ScheduleNotFound, BulkNotFound, WorkerNotFound:
+        return True
+    except LeaseforgeError:  # a damaged target must not hide the log
+        return False
+    return False
 
 
 routes = [show_audit, export_audit]

@@ -6,6 +6,11 @@ from typing import Any
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.features.bulk.actions import create_operation
+from leaseforge.features.bulk.model import BulkAction, BulkRequest
+from leaseforge.features.schedules.actions import save_schedule
+from leaseforge.model.query import parse_query
+from leaseforge.model.schedule import Schedule
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth import keys
@@ -14,6 +19,7 @@ from leaseforge_auth.audit.chain import Chain
 from leaseforge_auth.audit.entries import Entry, Result, Step
 from leaseforge_auth.audit.trail import AuditTrail
 from leaseforge_console.audit.sentences import describe
+from tests.api.support import report_worker
 from tests.console.browsing import Visitor, words
 from tests.console.conftest import SECRET
 from tests.support.raw_client import raw_client
@@ -287,3 +293,21 @@ async def test_only_existing_users_are_links(admin: Visitor) -> None:
 
     assert "deleted user cleo" in words(page)
     assert ("/console/users/cleo" in page, "/console/users/dora" in page) == (False, True)
+
+
+async def test_only_existing_jobs_schedules_operations_and_workers_are_links(admin: Visitor, store: Store) -> None:
+    job = await store.run(enqueue_job(new_job("echo", queue="mail")))
+    await store.run(save_schedule("digest", new_job("echo"), Schedule(cron="0 3 29 2 *")))
+    await store.run(create_operation("op", BulkRequest(BulkAction.CANCEL, parse_query("queue:mail"), "ada")))
+    await report_worker(store, "w1")
+    kept = {"job.cancel": job.id, "schedule.pause": "digest", "bulk.pause": "op", "worker.quiet": "w1"}
+    targets = [*kept.items(), *((action, "gone") for action in kept)]
+    await write(store, *(entry(n, action=action, target=target) for n, (action, target) in enumerate(targets)))
+
+    page = (await admin.get("/console/audit")).text
+
+    assert "paused schedule gone" in words(page)
+    assert set(re.findall(r'"/console/(?:jobs|schedules|operations|workers)/([\w-]+)"', page)) == {
+        "new",
+        *kept.values(),
+    }

@@ -36,6 +36,40 @@ from shop.tasks import own_def
 for _ in range(2):
     transaction.atomic(own_def.enqueue)()
 """
+PIPELINED_ORDER = """
+from django.db import connection, transaction
+from shop.tasks import own_def
+for sql in ("SELECT 1", "SET TRANSACTION READ ONLY"):
+    with transaction.atomic(), connection.connection.pipeline():
+        connection.cursor().execute(sql)
+        own_def.enqueue()
+with connection.connection.pipeline(), transaction.atomic():
+    own_def.enqueue()
+"""
+SERIALIZABLE_ORDERS = """
+from concurrent.futures import ThreadPoolExecutor
+from django.db import connection, transaction
+from shop.tasks import own_def
+def order():
+    with transaction.atomic():
+        connection.cursor().execute("INSERT INTO orders VALUES (1)")
+        own_def.enqueue()
+connection.cursor().execute("CREATE TABLE orders (number integer)")
+order()
+with transaction.atomic():
+    connection.cursor().execute("SELECT * FROM orders")
+    ThreadPoolExecutor().submit(order).result()
+    own_def.enqueue()
+"""
+RELAY = """
+from concurrent.futures import ThreadPoolExecutor
+from leaseforge.transactions.relays import list_relays
+from leaseforge.transactions.sender import Target
+from django.db import connection
+[(_, relay)] = list_relays()
+ThreadPoolExecutor().submit(relay, Target("", None)).result()
+connection.ensure_connection()
+"""
 ROOT_HANDLER = {
     "version": 1,
     "disable_existing_loggers": False,
@@ -183,6 +217,29 @@ def test_role_that_may_not_create_tables_keeps_its_orders_and_uses_the_table_aft
     assert after.wait(within_s=60) == 0, after.output()
     assert [each.output().count("run `manage.py migrate`") for each in (before, after)] == [1, 0]
     assert len(list(client.jobs())) == 4
+
+
+@pytest.mark.parametrize(
+    ("program", "options"),
+    [(PIPELINED_ORDER, {}), (SERIALIZABLE_ORDERS, {}), (SERIALIZABLE_ORDERS, {"server_side_binding": True})],
+    ids=["pipeline", "serializable", "serializable with server-side binding"],
+)
+def test_no_order_fails_for_the_table(manage, client, admin, database, program, options):
+    admin.execute(f"ALTER DATABASE {database['NAME']} SET default_transaction_isolation = serializable")
+
+    orders = manage("shell", "-c", program, DATABASES={"default": database | {"OPTIONS": options}})
+
+    assert orders.wait(within_s=60) == 0, orders.output()
+    assert len(list(client.jobs())) == 3
+
+
+def test_relay_needs_one_connection_of_the_pool_and_returns_it(manage, database):
+    database["OPTIONS"] = {"pool": {"min_size": 1, "max_size": 1, "timeout": 20}}
+
+    # This app uses the thread's connection whenever another one opens.
+    relay = manage("shell", "-c", RELAY, DATABASES={"default": database}, INSTALLED_APPS=["django.contrib.postgres"])
+
+    assert relay.wait(within_s=60) == 0, relay.output()
 
 
 def test_idle_worker_holds_no_connection(manage, client, admin, database):

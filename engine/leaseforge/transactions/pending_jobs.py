@@ -60,9 +60,8 @@ class PendingJob:
         if not self.take():
             return
         if self.has_row:
-            message = (
-                "job %s of type %s is dropped, unless its transaction has committed. In that case a worker sends it"
-            )
+            message = "job %s of type %s is dropped: its transaction was rolled back. If a commit hook failed instead, "
+            message += "a worker sends the job"
         else:
             message = "job %s of type %s is dropped: its transaction was rolled back, or an earlier commit hook failed"
         _log.warning(message, _shown_id(self.job), self.job.type)

@@ -62,15 +62,19 @@ class Sender:
         """For each line with a row that stays: the id of the first such row."""
         self._failures: dict[object, LeaseforgeError] = {}
 
-    def send_commit(self, jobs: Sequence[NewJob]) -> dict[str, Stored | None]:
+    def send_commit(self, jobs: Sequence[NewJob], *, has_all_rows: bool = False) -> dict[str, Stored | None]:
         """Sends the rows of these jobs after their commit, and logs errors. Returns the answers by receipt.
 
         The answer is None if the row stays for a relay. A job that was rolled back is left out.
+        `has_all_rows` says that the rows were written just before COMMIT, so that none was rolled back.
         """
         _committed_types.update(job.type for job in jobs if job.task is not None)
         try:
             for page in batched(jobs, MAX_BULK, strict=False):
-                self._send_own(page)
+                if has_all_rows and all(find_line(job) is None for job in page):
+                    self._send([_Entry(0, None, job) for job in page])
+                else:
+                    self._send_own(page)
         except Exception as error:
             self._causes |= {job.receipt: error for job in jobs}
         receipts = [job.receipt for job in jobs]

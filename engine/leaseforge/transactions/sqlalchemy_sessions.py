@@ -38,6 +38,8 @@ class _Jobs:
     written: list[NewJob[Any]] = field(default_factory=list)
     connection: Connection | None = None
     """The one that has written the rows."""
+    has_failed: bool = False
+    """Postgres has refused the rows, and answers the commit with a rollback."""
 
 
 @dataclass
@@ -171,6 +173,7 @@ def _write_jobs(transaction: SessionTransaction, connection: Connection, rows: C
         prepare_job(job)
     if rows.write(encode_rows(jobs.unwritten, str(default.redis_client().store.address))):
         jobs.written, jobs.unwritten, jobs.connection = jobs.unwritten, [], connection
+        jobs.has_failed = rows.has_failed
 
 
 @event.listens_for(Session, "after_commit")
@@ -211,7 +214,10 @@ def _release_jobs(session: Session, transaction: SessionTransaction) -> None:
 
 def _store_jobs(session: Session, jobs: _Jobs) -> None:
     try:
-        if jobs.connection is not None:
+        if jobs.has_failed:
+            for job in jobs.written:
+                log_dropped(job)
+        elif jobs.connection is not None:
             _send_rows(jobs.connection, _find_target(session), jobs.written)
     finally:
         if jobs.unwritten and _is_async(session):
@@ -223,7 +229,7 @@ def _store_jobs(session: Session, jobs: _Jobs) -> None:
 def _send_rows(connection: Connection, target: Target, jobs: Sequence[NewJob[Any]]) -> None:
     is_idle = not (connection.closed or connection.invalidated or connection.in_transaction())
     sender = Sender(IdleConnectionTable(connection) if is_idle else PoolTable(connection.engine), target)
-    answers = sender.send_commit(jobs)
+    answers = sender.send_commit(jobs, has_all_rows=True)
     sender.relay_if_due()
     for job in jobs:
         if job.receipt not in answers:

@@ -7,11 +7,12 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from sqlalchemy import Connection, Dialect, Engine, Pool, PoolProxiedConnection, util
+from sqlalchemy.engine.interfaces import IsolationLevel
 from sqlalchemy.exc import DBAPIError
 
 from leaseforge.transactions.dialects import DIALECTS, POSTGRES
 from leaseforge.transactions.sender import Sender, Target
-from leaseforge.transactions.table import Table, TableState
+from leaseforge.transactions.table import READ_COMMITTED, Table, TableState, fetch_rows
 
 _states: WeakKeyDictionary[Dialect, TableState] = WeakKeyDictionary()
 """An engine shares its dialect only with the copies that `execution_options` makes."""
@@ -25,7 +26,10 @@ class _EngineTable(Table):
         super().__init__(DIALECTS[dialect.name], _states.setdefault(dialect, TableState()), dialect.paramstyle)
         self._engine = engine
         self._is_psycopg = dialect.driver == "psycopg" and not dialect.is_async
-        self.can_join_statements = self._is_psycopg or dialect.driver == "psycopg2"
+
+    @property
+    def can_join_statements(self) -> bool:
+        return self._is_psycopg or self._engine.dialect.driver == "psycopg2"
 
     def execute_apart(self, *statements: str) -> None:
         with _open_own_pool(self._engine) as pool, closing(pool.connect()) as pooled:
@@ -43,7 +47,7 @@ class _EngineTable(Table):
                 cursor.execute(sql, tuple(values))
             else:
                 cursor.execute(sql)
-            rows = list(cursor.fetchall()) if sql.lstrip().startswith("SELECT") else ()
+            rows = fetch_rows(cursor, sql)
             cursor.close()
         except driver.Error as error:
             raise DBAPIError.instance(None, None, error, driver.Error, dialect=self._engine.dialect) from error
@@ -75,6 +79,8 @@ class IdleConnectionTable(ConnectionTable):
     def execute(self, sql: str, values: Sequence[object] = ()) -> Sequence[Any]:
         """See `Table`."""
         try:
+            if self.dialect is POSTGRES:
+                self._run(self._pooled, READ_COMMITTED)
             rows = self._run(self._pooled, sql, values)
         except DBAPIError:
             self._pooled.rollback()
@@ -97,20 +103,23 @@ class PoolTable(_EngineTable):
         with closing(self._pool.connect()) as pooled:
             try:
                 if self.dialect is POSTGRES:
-                    return self._run_with_autocommit(pooled, sql, values)
+                    return self._run_on_postgres(pooled, sql, values)
                 rows = self._run(pooled, sql, values)
                 pooled.commit()
             except BaseException:
-                if self.dialect is POSTGRES:  # it may be left with autocommit
+                if self.dialect is POSTGRES:  # it may be left with our isolation level
                     pooled.invalidate()
                 raise
         return rows
 
-    def _run_with_autocommit(self, pooled: Any, sql: str, values: Sequence[object]) -> Sequence[Any]:
-        """Saves the round trips of BEGIN and COMMIT."""
+    def _run_on_postgres(self, pooled: Any, sql: str, values: Sequence[object]) -> Sequence[Any]:
+        """Autocommit saves BEGIN and COMMIT. asyncpg needs them, or a pooler parts a statement from its preparation."""
         pooled.commit()  # a listener of the pool may have begun a transaction
-        self._engine.dialect.set_isolation_level(pooled.dbapi_connection, "AUTOCOMMIT")
-        rows = self._run(pooled, sql, values)
+        is_joined = self.can_join_statements
+        level: IsolationLevel = "AUTOCOMMIT" if is_joined else "READ COMMITTED"
+        self._engine.dialect.set_isolation_level(pooled.dbapi_connection, level)
+        rows = self._run(pooled, f"{READ_COMMITTED}; {sql}" if is_joined else sql, values)
+        pooled.commit()
         self._engine.dialect.reset_isolation_level(pooled.dbapi_connection)
         return rows
 

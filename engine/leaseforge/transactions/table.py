@@ -8,15 +8,17 @@ from functools import lru_cache
 from itertools import batched, chain
 from typing import Any
 
-from leaseforge.transactions.dialects import CREATED_MEANWHILE, FAILED_TRANSACTION, MYSQL, POSTGRES, TABLE_NAME, Dialect
+from leaseforge.transactions.dialects import FAILED_TRANSACTION, HAS_OTHER_OWNER, MYSQL, POSTGRES, TABLE_NAME, Dialect
 from leaseforge.transactions.rows import NewRow, Row
 
 MAX_ROWS = 100
 """The most rows with their jobs in one statement or reply."""
+READ_COMMITTED = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
+"""For our own transactions on Postgres. A serializable one that reads the table would abort those of the program."""
+_MAX_INSERT_BYTES = 1024 * 1024
+"""MySQL closes the connection for a statement over `max_allowed_packet`."""
 _COLUMNS = Row._fields[1:]
 _SAVEPOINT = "SAVEPOINT leaseforge"
-_CREATE_TIMEOUT = "500ms"
-"""The wait for another transaction that creates the table. After 1 s, Postgres could end one of them in a deadlock."""
 _log = logging.getLogger("leaseforge")
 
 
@@ -47,17 +49,22 @@ class Table(ABC):
 
     fix: str
     """How to create the table ahead, for the log."""
-    can_join_statements = False
-    """Whether one call of `execute` takes several statements with values."""
 
     def __init__(self, dialect: Dialect, state: TableState, paramstyle: str) -> None:
         self.dialect, self.state, self._paramstyle = dialect, state, paramstyle
         [self._mark] = _list_marks(1, paramstyle)
+        self.has_failed = False
+        """`write` has found that Postgres will roll back, because the program has caught an earlier error."""
 
     @property
     @abstractmethod
     def is_in_transaction(self) -> bool:
         """False if each statement commits by itself."""
+
+    @property
+    @abstractmethod
+    def can_join_statements(self) -> bool:
+        """On Postgres: whether one call of `execute` takes several statements with values."""
 
     @abstractmethod
     def execute(self, sql: str, values: Sequence[object] = ()) -> Sequence[Any]:
@@ -69,6 +76,10 @@ class Table(ABC):
     @abstractmethod
     def execute_apart(self, *statements: str) -> None:
         """Runs statements on a new connection."""
+
+    def execute_alone(self, sql: str, values: Sequence[object] = ()) -> Sequence[Any]:
+        """`execute` after the commit. On Postgres, the statement must run with `READ_COMMITTED`."""
+        return self.execute(sql, values)
 
     # In the program's transaction
 
@@ -83,9 +94,9 @@ class Table(ABC):
             self.log_refusal(error)
             return False
         except Exception as error:
-            # The program has caught an earlier error. Postgres will roll back, so no row will be found.
             if self.read_code(error) != FAILED_TRANSACTION:
                 raise
+            self.has_failed = True
         return True
 
     def _write(self, rows: Sequence[NewRow], *, needs_savepoint: bool) -> None:
@@ -96,7 +107,7 @@ class Table(ABC):
                 if error.code not in self.dialect.missing_codes:
                     raise
                 self.state.name = None
-        name = self.create()
+        name = self.create(is_migration=False)
         # A role that could only insert would leave rows that nobody sends, or that are sent for ever.
         self._attempt(f"DELETE FROM {name} WHERE receipt IS NULL AND 1 = 0")
         self._insert(name, rows, needs_savepoint=True)
@@ -105,14 +116,15 @@ class Table(ABC):
 
     def _insert(self, name: str, rows: Sequence[NewRow], *, needs_savepoint: bool) -> None:
         """Many savepoints would slow Postgres down. After its first row, a transaction has a lock on the table."""
-        for number, page in enumerate(batched(rows, MAX_ROWS, strict=False)):
+        largest = max((len(row[-1]) for row in rows), default=0) + 1
+        for number, page in enumerate(batched(rows, min(MAX_ROWS, _MAX_INSERT_BYTES // largest) or 1, strict=False)):
             sql, values = _build_insert(name, len(page), self._paramstyle), list(chain.from_iterable(page))
             if number == 0 and (needs_savepoint or self.dialect is not POSTGRES):
                 self._attempt(sql, values)
             else:
                 self.execute(sql, values)
 
-    def create(self) -> str:
+    def create(self, *, is_migration: bool = True) -> str:
         """Creates the table if it is missing, and returns its qualified name. Raises TableRefused."""
         if not (found := self.execute(self.dialect.find)):
             raise TableRefused("the search path has no schema")
@@ -122,9 +134,10 @@ class Table(ABC):
         sql = self.dialect.create.format(table=name)
         if self.dialect is MYSQL:
             self._create_apart(sql)
-        elif self.dialect is POSTGRES and self.is_in_transaction:
-            self._create_in_transaction(sql)
+        elif self.dialect is POSTGRES and not is_migration and self.execute(HAS_OTHER_OWNER)[0][0]:
+            raise TableRefused("it is missing, and another role owns the tables of this database")
         else:
+            self.state.is_new |= self.is_in_transaction
             self._attempt(sql)
         return str(name)
 
@@ -135,49 +148,34 @@ class Table(ABC):
         except Exception as error:
             raise TableRefused(error.__cause__ or error, self.read_code(error)) from error
 
-    def _create_in_transaction(self, sql: str) -> None:
-        self.state.is_new = True
-        set_timeout = f"SELECT set_config('lock_timeout', {self._mark}, true)"
-        [(timeout,)] = self.execute("SELECT current_setting('lock_timeout')")
-        self.execute(set_timeout, [_CREATE_TIMEOUT])
-        refusal = None
-        try:
-            self._attempt(sql)
-        except TableRefused as error:
-            refusal = error
-        self.execute(set_timeout, [timeout])
-        if refusal and refusal.code not in CREATED_MEANWHILE:
-            raise refusal
-
     def _attempt(self, sql: str, values: Sequence[object] = ()) -> None:
         """Runs a statement so that a refusal does not end the transaction. Raises TableRefused."""
         needs_savepoint = self.dialect is POSTGRES and self.is_in_transaction
+        is_joined = needs_savepoint and self.can_join_statements
+        if needs_savepoint and not is_joined:
+            self.execute(_SAVEPOINT)
         try:
-            if not needs_savepoint:
-                self.execute(sql, values)
-            elif self.can_join_statements:
-                self.execute(f"{_SAVEPOINT}; {sql}; RELEASE {_SAVEPOINT}", values)
-            else:
-                self.execute(_SAVEPOINT)
-                self.execute(sql, values)
-                self.execute(f"RELEASE {_SAVEPOINT}")
+            self.execute(f"{_SAVEPOINT}; {sql}; RELEASE {_SAVEPOINT}" if is_joined else sql, values)
         except Exception as error:
             code = self.read_code(error)
-            if code not in self.dialect.missing_codes | self.dialect.refusal_codes:
+            if code not in self.dialect.missing_codes and code not in self.dialect.refusals:
                 raise
             if needs_savepoint:
                 self.execute(f"ROLLBACK TO {_SAVEPOINT}")
                 self.execute(f"RELEASE {_SAVEPOINT}")
             raise TableRefused(error.__cause__, code) from error
+        if needs_savepoint and not is_joined:
+            self.execute(f"RELEASE {_SAVEPOINT}")
 
     def log_refusal(self, error: TableRefused) -> None:
         """Logs an error for the first refusal of each kind."""
         if error.code not in self.state.logged_codes:
             self.state.logged_codes.add(error.code)
+            fix = f"{self.fix}, and grant this role SELECT, INSERT and DELETE on the table"
             _log.error(
                 "cannot write to the table %s: %s. Such jobs are stored after the commit, and a crash can lose them. "
-                "%s, and grant this role SELECT, INSERT and DELETE on the table",
-                *(TABLE_NAME, error, self.fix),
+                "%s",
+                *(TABLE_NAME, error, self.dialect.refusals.get(error.code) or fix),
             )
 
     def read_code(self, error: Exception) -> object:
@@ -209,7 +207,7 @@ class Table(ABC):
         if self.dialect is POSTGRES and not self.is_in_transaction:
             # Does not wait for the disk. If a crash brings the row back, its receipt covers the repeat.
             sql += " AND set_config('synchronous_commit', 'off', true) = 'off'"
-        self.execute(sql, values)
+        self.execute_alone(sql, values)
 
     def _read(self, condition: str) -> list[Row]:
         rows = self._select(", ".join(Row._fields), f"{condition} ORDER BY id LIMIT {MAX_ROWS}")
@@ -220,7 +218,7 @@ class Table(ABC):
         if (name := self._find_name()) is None:
             return ()
         try:
-            return self.execute(f"SELECT {columns} FROM {name} WHERE {condition}", values)
+            return self.execute_alone(f"SELECT {columns} FROM {name} WHERE {condition}", values)
         except Exception as error:
             if self.read_code(error) not in self.dialect.missing_codes:
                 raise
@@ -236,6 +234,15 @@ class Table(ABC):
         if self.dialect is POSTGRES:  # its drivers are slow with many values, and prepare each new statement
             return f"receipt = ANY(string_to_array({self._mark}, ','))", [",".join(receipts)]
         return f"receipt IN ({', '.join(_list_marks(len(receipts), self._paramstyle))})", list(receipts)
+
+
+def fetch_rows(cursor: Any, sql: str) -> Sequence[Any]:
+    """Returns the rows of a statement that has run. It may follow `READ_COMMITTED`."""
+    if not sql.removeprefix(f"{READ_COMMITTED}; ").lstrip().startswith("SELECT"):
+        return ()
+    if sql.startswith(READ_COMMITTED) and cursor.description is None:
+        cursor.nextset()  # psycopg starts at the first result, and psycopg2 has only the last
+    return list(cursor.fetchall())
 
 
 @lru_cache(maxsize=256)

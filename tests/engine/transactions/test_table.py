@@ -1,17 +1,21 @@
 """The table needs no step, and no order fails for it."""
 
+import asyncio
 import subprocess
 from contextlib import closing
 from uuid import uuid4
 
 import pytest
-from sqlalchemy import NullPool, create_engine, text
+from sqlalchemy import NullPool, create_engine, event, text
 from sqlalchemy.exc import ProgrammingError
+from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
+from sqlalchemy.util import greenlet_spawn
 
 import leaseforge
 from leaseforge.sqlalchemy import create_jobs_table, enqueue_on_commit
 from leaseforge.transactions.sqlalchemy_table import ConnectionTable
+from tests.engine.features.journal.postgres import PASSWORD
 from tests.engine.test_sqlalchemy import charge, enqueued, stored
 from tests.support.mariadb import MariaDB
 from tests.support.programs import find_program
@@ -72,7 +76,9 @@ def test_role_that_owns_nothing_creates_a_table_that_a_backup_role_can_dump(data
     database.execute(f"CREATE ROLE {backup} LOGIN", f"GRANT SELECT ON orders TO {backup}")
     database.execute(f"GRANT CREATE ON SCHEMA public TO {database.name}")
     defaults = f"ALTER DEFAULT PRIVILEGES FOR ROLE {database.name} IN SCHEMA public GRANT SELECT ON"
-    database.execute(f"{defaults} TABLES TO {backup}", f"{defaults} SEQUENCES TO {backup}")
+    database.execute(f"{defaults} TABLES TO {backup}")
+    # Postgres also chooses another name for the sequence while it waits for a creator that then rolls back.
+    database.execute(f"CREATE VIEW {TABLE}_id_seq AS SELECT 1", f"GRANT SELECT ON {TABLE}_id_seq TO {backup}")
 
     place(database.role, 1)
 
@@ -83,12 +89,30 @@ def test_role_that_owns_nothing_creates_a_table_that_a_backup_role_can_dump(data
     assert (orders_and_jobs(database.role), caplog.messages) == (([1], [1]), [])
 
 
+def test_first_job_leaves_the_table_to_the_role_whose_tables_a_backup_can_read(database, caplog):
+    backup = f"backup_{database.name}"
+    database.execute(f"CREATE ROLE {backup} LOGIN", f"GRANT SELECT ON orders TO {backup}")
+    database.execute(f"GRANT CREATE ON SCHEMA public TO {database.name}")
+    database.execute(f"ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO {backup}")
+
+    for number, engine in enumerate([database.role, database.owner]):
+        place(engine, number)
+        subprocess.check_output([find_program("pg_dump"), "-d", f"{database.server.dsn(database.name)}&user={backup}"])
+
+    assert (orders_and_jobs(database.role), database.list_schemas()) == (([0, 1], [0, 1]), ["public"])
+    [message] = caplog.messages
+    assert "another role owns the tables" in message
+    assert "create_jobs_table in a migration" in message
+
+
 @pytest.mark.parametrize("rights", [None, "SELECT, INSERT", "INSERT, DELETE", "SELECT, DELETE"])
 def test_role_without_rights_keeps_its_orders_and_logs_the_fix_once(database, caplog, rights):
     if rights:
         with database.owner.begin() as connection:
             create_jobs_table(connection)
         database.execute(f"GRANT {rights} ON {TABLE} TO {database.name}")
+    else:
+        database.execute(f"ALTER TABLE orders OWNER TO {database.name}")
 
     place(database.role, 1)
     place(database.role, 2)
@@ -139,6 +163,46 @@ def test_order_does_not_wait_for_ever_for_a_transaction_that_creates_the_table(d
 
     assert orders_and_jobs(database.owner) == ([1], [1])
     assert "lock timeout" in caplog.text
+    assert "grant" not in caplog.text
+
+
+@pytest.mark.parametrize("keeps_connection", [False, True])
+def test_serializable_order_does_not_conflict_with_the_sending_of_another(database, keeps_connection):
+    database.execute(f"ALTER DATABASE {database.name} SET default_transaction_isolation = serializable")
+    engine = database.connect("postgres")
+    place(engine, 1)
+
+    with Session(engine) as slow, slow.begin(), engine.connect() as kept:
+        slow.execute(text("SELECT * FROM orders"))
+        place(kept if keeps_connection else engine, 2)
+        enqueue_on_commit(slow, charge.job(3))
+
+    assert enqueued() == [1, 2, 3]
+
+
+def test_order_without_a_pool_opens_one_more_connection(database, monkeypatch):
+    monkeypatch.setattr("leaseforge.transactions.sender.RELAY_EVERY_S", 3600)
+    place(database.owner, 1)
+    opened = []
+    event.listen(database.owner, "connect", lambda *_: opened.append(1))
+
+    place(database.owner, 2)
+
+    assert len(opened) == 2
+
+
+@pytest.mark.anyio
+async def test_asyncpg_sends_its_jobs_through_a_pooler_that_changes_the_server(database, pgbouncer, caplog):
+    url = f"postgresql+asyncpg://postgres:{PASSWORD}@127.0.0.1:{pgbouncer.port}/{database.name}"
+    names = {"prepared_statement_cache_size": 0, "prepared_statement_name_func": lambda: uuid4().hex}
+    engine = create_async_engine(url, connect_args={"statement_cache_size": 0, **names}, pool_size=8)
+
+    await greenlet_spawn(place, engine.sync_engine, 0)
+    await asyncio.gather(*(greenlet_spawn(place, engine.sync_engine, number) for number in range(1, 30)))
+    await engine.dispose()
+
+    assert (sorted(enqueued()), caplog.messages) == (list(range(30)), [])
+    assert database.execute(f"SELECT id FROM {TABLE}") == []
 
 
 @pytest.mark.soak
@@ -165,4 +229,6 @@ def test_mariadb_creates_the_table_without_a_commit_and_no_order_waits_or_fails(
 
         assert orders_and_jobs(owner) == ([1, 2, 3, 4, 5], [1, 2, 3, 4, 5])
         assert "CREATE command denied" in caplog.messages[0]
-        print(caplog.text)
+        with Session(owner) as session, session.begin():  # together over max_allowed_packet
+            for _ in range(20):
+                enqueue_on_commit(session, leaseforge.named_job("print", "x" * 900_000))

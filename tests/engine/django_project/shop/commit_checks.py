@@ -308,7 +308,7 @@ class WithCommits(Cases, TransactionTestCase):
         self.relay()
 
         assert (count_stored(jobs), self.run_notes()) == (4, [1, 2, 3])
-        assert "unless its transaction has committed" in logs.output[0]
+        assert "If a commit hook failed instead, a worker sends the job" in logs.output[0]
 
     def test_refusal_at_the_commit_is_raised_and_loses_no_other_job(self):
         with self.assertRaises(IdempotencyConflict) as raised, self.assertLogs("leaseforge"), transaction.atomic():

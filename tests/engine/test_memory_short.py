@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 from structlog.testing import capture_logs
 
+from leaseforge import Client, Steps, Worker, task
 from leaseforge.core.queries.jobs import get_job_log
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
@@ -499,3 +500,22 @@ def test_oldest_completed_job_with_a_large_value_goes_first(queue, share, cause)
         queue.sweep()
 
     assert stored(queue, "completed") == {small.id, newer.id}
+
+
+def test_worker_retries_a_map_without_room_and_gives_up_a_step_without_room(queue):
+    runs = []
+
+    @task(queue=queue.name, retry_delay=3600)
+    def work(is_map: bool) -> None:
+        if is_map:
+            Steps().map("parts", [work.job(False)] * 201)
+        Steps().run("download", lambda: runs.append(1) or LARGE.decode())
+
+    with Client(queue.url) as client:
+        refs = client.enqueue_many([work.job(True), work.job(False)])
+        fill_to(queue, 0.8)
+        Worker([work], redis_url=queue.url).run_until_idle()
+        with_map, with_step = map(client.job, refs)
+
+    assert (with_map.state, "no room for the 201 jobs" in with_map.error.message) == ("retrying", True)
+    assert (with_step.reason, "over 70 % full" in with_step.error.message, runs) == ("bad_step", True, [1])

@@ -31,6 +31,12 @@ class RetryChildren(msgspec.Struct, frozen=True, tag=True):
     replaced: tuple[Child, ...] = ()
 
 
+class CheckRoom(msgspec.Struct, frozen=True, tag=True):
+    """Asks whether Redis has room for a large map, before the attempt spends time on its children."""
+
+    children: int
+
+
 class StageChildren(msgspec.Struct, frozen=True, tag=True):
     """Stores the children of a large wait in pages, before the job suspends."""
 
@@ -46,7 +52,7 @@ class ReviewSignal(msgspec.Struct, frozen=True, tag=True):
     rejection: str = ""
 
 
-StepRequest = LoadSteps | SaveStep | RetryChildren | StageChildren | ReviewSignal
+StepRequest = LoadSteps | SaveStep | RetryChildren | CheckRoom | StageChildren | ReviewSignal
 
 
 class StepReply(msgspec.Struct, frozen=True):

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import batched, zip_longest
+from math import ceil
 
 import msgspec
 
@@ -42,6 +43,11 @@ def _split(children: Sequence[Child], jobs: Mapping[str, NewJob]) -> Iterator[Se
         if end - start == PAGE_SIZE or size >= MAX_READ_BYTES or end == len(children):
             yield children[start:end]
             start, size = end, 0
+
+
+def check_room_call(queue: str, job_id: str, token: str, children: int) -> Call[ResultCode]:
+    """Returns ok if Redis has room for a map of this size now, fenced or full."""
+    return stage_children_call(queue, job_id, token, 0, ceil(children / PAGE_SIZE), b"", b"")
 
 
 def stage_children_call(

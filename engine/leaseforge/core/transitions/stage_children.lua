@@ -6,7 +6,7 @@
 -- keys guard, meta, counts, completed
 -- ARGV[1] id     text  the job
 -- ARGV[2] token  text  the token it was claimed with
--- ARGV[3] number int   of the page, from 1
+-- ARGV[3] number int   of the page, from 1; 0 only checks for room
 -- ARGV[4] pages  int   number of all pages
 -- ARGV[5] page   bytes msgpack map: see `open_page` in lib/suspension.lua, and the ids that it has `created`
 -- ARGV[6] jobs   bytes the packed jobs to create
@@ -17,6 +17,8 @@
 -- About the memory of the children of one page, without their payloads.
 local PAGE_BYTES = 120000
 local MAX_COUNTED_MAPS = 1000
+-- A map can wait for its retry, so callers get this long to read a large result before it makes room.
+local MIN_AGE_MS = 60000
 
 local function count_unstarted_pages()
   local pages, entries = 0, redis.call('ZRANGE', PREFIX .. 'index:paging', 0, MAX_COUNTED_MAPS - 1, 'REV', 'WITHSCORES')
@@ -33,10 +35,12 @@ local function stage_children(K, A)
   end
   prepare_steps(job)
   local reserved = (count_unstarted_pages() + tonumber(A.pages)) * PAGE_BYTES
-  remove_large_jobs(K, LARGE_RECENT_MS, NO_LARGE_MAP_ABOVE, reserved)
+  remove_large_jobs(K, MIN_AGE_MS, NO_LARGE_MAP_ABOVE, reserved)
   if memory_above(NO_LARGE_MAP_ABOVE, reserved) then
     remove_staged_pages(job.id)
     return 'full'
+  elseif A.number == '0' then
+    return 'ok'
   end
   redis.call('HSET', steps_key(job.id), 'staged' .. A.number, A.page, 'staged_jobs' .. A.number, A.jobs)
   redis.call('HSET', record_key(job.id), 'steps', job.steps or '0', 'holds', '1', 'large', '1')

@@ -2,7 +2,7 @@
 
 from provider import complete
 
-from leaseforge import PermanentFailure, Steps, task
+from leaseforge import PermanentFailure, Steps, current_context, task
 
 
 def search(query: str) -> str:
@@ -11,6 +11,12 @@ def search(query: str) -> str:
 
 
 @task
+def apologise(question: str) -> None:
+    failure = current_context().failure
+    print("no answer to", question, "because of", failure and failure.reason)
+
+
+@task(on_failure=apologise)
 def research(question: str) -> str:
     steps = Steps()
     transcript = f"Research: {question}"

@@ -211,6 +211,7 @@ def test_scheduled_task_runs_with_its_defaults(tasks: Any, backend: Backend, red
         ({"retries": 3}, "unexpected keyword argument 'retries'"),
         ({"schedule": Schedule("0 3 * * *")}, "all its arguments need defaults"),
         ({"key": lambda user: user}, "write key=lambda a: a"),
+        ({"on_failure": task(name="own")(lambda a, b: None)}, "must be a function with Django's @task"),
         ({"search": ["c"]}, "search field 'c' is not one of its arguments"),
     ],
 )
@@ -254,6 +255,33 @@ def test_task_can_be_a_child(tasks: Any, backend: Backend, redis_url: str) -> No
     child = backend.client.steps(result.id)[0].children[1]
     assert tasks.add_in_children.get_result(result.id).return_value == [3, 7]
     assert tasks.add.get_result(child.id).kwargs == {"b": 4}
+
+
+def test_hook_gets_the_arguments_and_the_options_of_its_backend(tasks: Any, redis_url: str) -> None:
+    dead, cancelled = tasks.ingest.enqueue(7, pages=2), tasks.ingest.enqueue(8)
+
+    with Client(redis_url) as client:
+        client.cancel(cancelled.id)
+        run_jobs(redis_url)
+        hooks = [client.job(client.job(job.id).hook_id or "") for job in (dead, cancelled)]
+
+    results = [tasks.mark_failed.get_result(hook.id).return_value for hook in hooks]
+    assert results == [[7, 2, "dead", "attempts_exhausted"], [8, 10, "cancelled", None]]
+    assert (hooks[0].queue, hooks[0].options.max_attempts) == ("hooks", 2)
+
+
+def test_run_task_lists_the_hook(tasks: Any) -> None:
+    hook = run_task(task_job(tasks.ingest, 7), failures=1).on_failure
+
+    assert hook is not None
+    assert run_task(hook).result == [7, 10, "dead", "attempts_exhausted"]
+
+
+def test_hook_with_other_parameters_is_rejected(tasks: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tasks.add.func, "__dict__", {})
+
+    with pytest.raises(TaskError, match="must take the same parameters"):
+        Adapter(task_options(on_failure=tasks.mark_failed)(tasks.add))
 
 
 def test_job_has_the_options_of_its_task_and_backend(tasks: Any) -> None:

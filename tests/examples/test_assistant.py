@@ -206,6 +206,17 @@ def test_jobs_share_calls_and_a_bad_text_kills_only_its_job(assistant):
     assert assistant.client.wait(bad, timeout=30).state == "dead"
 
 
+def test_agent_without_an_answer_apologises(assistant):
+    assistant.set_faults(stall_on="never answered")
+    job = assistant.client.enqueue("research", {"question": "never answered"})
+    eventually_sync(lambda: assistant.calls("never answered"))
+
+    [call] = assistant.client.jobs(f"family:{job.id} type:complete")
+    assistant.client.cancel(call.id)
+
+    eventually_sync(lambda: "no answer to never answered because of step_failed" in assistant.worker.output())
+
+
 def test_kill_repeats_only_the_open_calls(assistant):
     # The agent's third call, the document's last part and the answer stall at this text.
     assistant.set_faults(stall_on="topic 2")

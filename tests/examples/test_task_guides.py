@@ -50,6 +50,16 @@ def test_tasks_guide_retries_by_status(status, state, monkeypatch):
     assert run_task(run_python("guides/tasks.md")["notify"].job("https://example.com", 7)).state is state
 
 
+def test_tasks_guide_marks_failed_and_cancelled_documents(client):
+    guide = run_python("guides/tasks.md")
+    guide["ingest"].enqueue(1)
+    client.cancel(guide["ingest"].enqueue(2))
+
+    Worker([guide["ingest"]]).run_until_idle()
+
+    assert guide["statuses"] == {1: "failed", 2: "cancelled"}
+
+
 def test_tasks_guide_stores_the_jobs_of_every_page(client, monkeypatch):
     def get(url, params, **_):
         return httpx.Response(200, json=[[7, 8], [9], []][params["page"] - 1], request=httpx.Request("GET", url))

@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 from leaseforge.core.queries.held_keys import LinePlace, get_line_place
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.features.bulk.effects import PAUSE_STAYS, Effect
+from leaseforge.features.bulk.effects import ON_HOOKS, PAUSE_STAYS, Effect
+from leaseforge.features.bulk.model import BulkAction
 from leaseforge.model.jobs import ENDED, Job, JobState
 from leaseforge.store.call import Plan
 from leaseforge_console.filters import plural
@@ -62,6 +63,8 @@ def _describe_family(job: Job, verb: str) -> Iterator[Effect]:
         if job.is_child and job.parent:
             text = f"If {parent} still waits for it, that step fails."
             yield "It is a child job.", f"{text} {way_back} does not reverse that."
+        if job.hook_queue:
+            yield "It has a failure hook.", ON_HOOKS[BulkAction(verb)]
         if job.batch:
             yield "Its batch can end without it.", f"{way_back} does not restart a batch that has ended."
         if open_members:
@@ -69,6 +72,8 @@ def _describe_family(job: Job, verb: str) -> Iterator[Effect]:
         if verb == "delete" and job.waits_for == "children":
             yield "Its child jobs go on.", "To stop them too, cancel this job instead."
     elif verb in ("retry", "requeue", "move") and job.state in ENDED:
+        if job.hook_id:
+            yield "Its failure hook may have run.", "A retry does not undo that. A hook that still waits is cancelled."
         if job.is_child and job.parent:
             yield (
                 "It is a child job.",

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from leaseforge.model import limits
 from leaseforge.model.errors import FieldProblem
+from leaseforge.model.failure_hook import read_hook
 from leaseforge.model.option_types import (
     Deadline,
     DurabilityChoice,
@@ -109,6 +110,7 @@ OPTIONS = _table(
     expires_at=Option(Deadline(), "No attempt starts after this time."),  # Python passes it as `expires`
     tags=Option(Tags(), "Labels to search by."),
     durability=Option(DurabilityChoice(), "Where the job must be stored before the request is answered."),
+    on_failure=Option(Formatted(lambda text: read_hook(text) is not None, "set by @task"), stored="on_failure"),
     id=Option(JobId()),
     idempotency_key=Option(Key(limits.MAX_KEY_BYTES, is_shown=False)),
     content_type=Option(Name(limits.MAX_CONTENT_TYPE_BYTES)),

@@ -77,6 +77,9 @@ class TaskOptions(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=Tr
     """True if the task sets its priority, even to 0."""
     allowed_queues: tuple[str, ...] = ()
     """The patterns of the worker's guards that allow the task in other queues."""
+    on_failure: str | None = None
+    guarded_queues: tuple[str, ...] = ()
+    """For a task with `on_failure`: the patterns of all guards of the worker."""
 
     @property
     def effective_key_limit(self) -> int | None:
@@ -86,6 +89,13 @@ class TaskOptions(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=Tr
     def read_key(self, payload: bytes) -> str | None:
         """Returns the key of a job with this payload. None if it is missing, or only the task's code can compute it."""
         return _to_key("key", self.key.read(payload) if isinstance(self.key, Computed) else self.key)
+
+    def is_refused_in(self, queue: str) -> bool:
+        """Returns whether `guarded_queues` keep the task out of a queue."""
+        if not self.guarded_queues or queue == self.queue:
+            return False
+        matches = partial(fnmatchcase, queue)
+        return any(map(matches, self.guarded_queues)) and not any(map(matches, self.allowed_queues))
 
     @classmethod
     def of(cls, declared: Mapping[str, Any], **facts: Any) -> Self:
@@ -251,7 +261,9 @@ def apply_options(
 
     With the task's code at hand, `compute` returns the value of its function for an option, or None.
     """
-    declared = task and _list_declared(task)
+    declared: Mapping[str, Any] = _list_declared(task) if task else {}
+    if task and task.is_refused_in(queue):  # the caller could run the hook past the guard
+        declared = without_options(declared, ["on_failure"])
     added = _inherit_options(job, declared, compute) if declared else {}
     has_task_limit = task is not None and task.has_max_attempts and "max_attempts" in job.inherits
     if not added and not has_task_limit and queue == job.queue:

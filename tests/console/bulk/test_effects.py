@@ -2,6 +2,7 @@
 
 import pytest
 
+from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
@@ -22,6 +23,7 @@ from tests.console.bulk.test_operations_pages import _allow_a_slow_machine, prep
 from tests.support.bulk_rounds import TOMORROW
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import start, start_children, suspend
+from tests.worker.hook_tasks import work
 
 DAY_MS = 86_400_000
 
@@ -77,6 +79,22 @@ async def test_dialog_says_what_happens_to_lines_and_batches(operator, store, fi
     path = await prepare(operator, **{"q": "queue:default"} | fields)
 
     assert expected in await operator.text(f"{path}/run")
+
+
+async def test_cancel_announces_the_hooks_sends_them_without_a_worker_and_the_job_links_to_its_hook(operator, store):
+    job, _ = await store.run(enqueue_jobs([work.job("a"), work.job("b")]))
+    await add(store, 1)
+    path = await prepare(operator, action="cancel", q="queue:default")
+    assert "2 jobs have a failure hook. Cancelling a job enqueues its hook." in await operator.text(f"{path}/run")
+    assert "It has a failure hook." in await operator.text(f"/console/jobs/{job.id}/cancel")
+
+    await run(operator, store, path)
+
+    hook = await store.run(get_job((await store.run(get_job(job.id))).hook_id))
+    page = (await operator.get(f"/console/jobs/{job.id}")).text
+    assert (hook.queue, hook.state) == ("hooks", "ready")
+    assert f'/jobs/{hook.id}"' in page
+    assert "Failure hook · Waiting" in words(page)
 
 
 async def test_move_of_dead_ordered_jobs_advises_no_pause(operator, store):

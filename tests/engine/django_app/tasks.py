@@ -11,7 +11,7 @@ from django.core.exceptions import PermissionDenied
 from django.tasks import TaskContext, task
 from django.utils.safestring import mark_safe
 
-from leaseforge import AsyncSteps, Continue, Retry, Schedule, StepFailed, Steps
+from leaseforge import AsyncSteps, Continue, Retry, Schedule, StepFailed, Steps, current_context
 from leaseforge.django import task_job, task_options
 
 
@@ -197,3 +197,16 @@ def with_session(function: Any) -> Any:
 @with_session
 def sync(session: str, shop: str, token: str) -> None:
     pass
+
+
+@task(queue_name="hooks", takes_context=True)
+def mark_failed(context: TaskContext, document: int, pages: int = 10) -> list[object]:
+    failure = current_context().failure
+    assert failure is not None
+    return [document, pages, failure.state.value, failure.reason]
+
+
+@task_options(on_failure=mark_failed)
+@task()
+def ingest(document: int, pages: int = 10) -> None:
+    raise OSError("unreadable")

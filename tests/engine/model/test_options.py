@@ -90,7 +90,7 @@ def refused_options(**options):
     return []
 
 
-@pytest.mark.parametrize("name", OPTIONS)
+@pytest.mark.parametrize("name", [name for name in OPTIONS if name != "on_failure"])  # only @task sets it
 def test_option_accepts_and_refuses_its_values(name):
     accepted, refused = RULES[name]
     in_python, others = name.removesuffix("_at"), NEEDED.get(OPTIONS[name].needs, {})
@@ -140,7 +140,7 @@ def test_contracts_have_the_options_of_the_table():
     not_exported = {"delay_seconds", "debounce_seconds", "debounce_for_seconds", "expires_seconds", "durability"}
 
     assert {option.field for option in OPTIONS.values()} <= {each.name for each in (*fields(NewJob), *fields(Options))}
-    assert JobOptions.__annotations__.keys() == OPTIONS.keys() - {"expires_at"}
+    assert JobOptions.__annotations__.keys() == OPTIONS.keys() - {"expires_at", "on_failure"}
     assert set(JobRequest.__struct_fields__) == in_requests | {"type", "payload"}
     assert set(NewTask.DESCRIPTOR.fields_by_name) == in_grpc
     assert set(EnqueueTaskRequest.DESCRIPTOR.fields_by_name) == in_grpc ^ {"max_attempts", "max_retries"}

@@ -9,6 +9,7 @@ already_done. An action waits for a replica, so that a failover does not undo it
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
@@ -25,6 +26,7 @@ from leaseforge.model.errors import (
     FieldProblem,
     InvalidTransition,
     JobNotFound,
+    StoreError,
     UniqueKeyTaken,
 )
 from leaseforge.model.jobs import JobState, ResultCode, Seconds, to_ms
@@ -32,6 +34,7 @@ from leaseforge.model.steps import StepNotFound, step_selector
 from leaseforge.model.validation import check_action_id, check_replay
 from leaseforge.observability import tracing
 from leaseforge.store.call import Arg, Call, Plan, replicated, script_call
+lazy from leaseforge.core.transitions.follow_ups import forward_follow_ups  # it cancels children with this module
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,6 +268,9 @@ def act_on_job(
             raise InvalidTransition(job_id, result.state, verb)
         if result.answer is ResultCode.NOT_FOUND and if_gone is not None:
             return if_gone
+        if job.hook_queue and result.state == JobState.CANCELLED and job.state is not JobState.CANCELLED:
+            with suppress(StoreError):  # the queue may have no worker, which would otherwise send the hook
+                yield from forward_follow_ups(job.queue, limit=limits.CHUNK)
         if result.answer is not ResultCode.NOT_FOUND:
             return result.answer
     raise JobNotFound(job_id)

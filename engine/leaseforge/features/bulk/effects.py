@@ -30,6 +30,10 @@ _ON_WAITS = {
     BulkAction.CANCEL: _WAIT_ENDS,
     BulkAction.DELETE: f"{_WAIT_ENDS} Undo does not reverse that.",
 }
+ON_HOOKS = {
+    BulkAction.CANCEL: "Cancelling a job enqueues its hook. Deleting it does not.",
+    BulkAction.DELETE: "Deleting a job does not enqueue its hook. To tell the application, cancel it instead.",
+}
 
 
 def describe_effects(operation: BulkOperation) -> list[Effect]:
@@ -47,6 +51,8 @@ def describe_effects(operation: BulkOperation) -> list[Effect]:
     if counts.awaited and action in _ON_WAITS:
         title = f"{plural(counts.awaited, 'job belongs', 'jobs belong')} to a batch or a workflow."
         effects.append((title, _ON_WAITS[action]))
+    if counts.with_hook and action in ON_HOOKS:
+        effects.append((f"{plural(counts.with_hook, 'job has', 'jobs have')} a failure hook.", ON_HOOKS[action]))
     if operation.order.is_replay:
         effects += _describe_children(counts)
     if action in REPLAY_ACTIONS:

@@ -47,7 +47,7 @@ class Family:
 
 
 def get_family(job: Job) -> Plan[Family]:
-    """The family of a job, without payloads. A truncated tree keeps this job, its parent, the root, open members."""
+    """A job's family, without payloads. A truncated tree keeps the job, its parent and hook, the root, open members."""
     job = replace(job, payload=None, result=None, history=())
     root = job.root or job.id
     follow_ups, has_more_follow_ups = yield from _find(JobQuery().narrow(family=root))
@@ -59,6 +59,8 @@ def get_family(job: Job) -> Plan[Family]:
 
     parents = {(found.parent.queue, found.parent.id): found.parent for found in jobs.values() if found.parent}
     wanted = set(parents)
+    if job.hook_queue and job.hook_id:
+        wanted.add((job.hook_queue, job.hook_id))
     for unlocated in {root, job.batch or root} - {job_id for _, job_id in (*jobs, *parents)}:
         queues = yield from find_queues_with(f"job:{unlocated}")
         wanted.update((queue, unlocated) for queue in queues)

@@ -22,7 +22,7 @@ end
 
 local cancelled_ids
 
--- Tells workers that the running job `id` must stop. `outbox` stands for cancellations that wait there.
+-- Tells workers that the running job `id` must stop. `outbox` stands for cancellations and hooks that wait there.
 local function announce_cancellation(id)
   cancelled_ids = cancelled_ids or {}
   cancelled_ids[id] = true

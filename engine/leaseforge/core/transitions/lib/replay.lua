@@ -2,7 +2,7 @@
 -- uses rewind
 local FIELDS_OF_LAST_RUN = { 'failures', 'recoveries', 'error', 'error_kind', 'reason', 'fp', 'finished_at', 'progress',
   'progress_at', 'earlier_failures', 'expires_at', 'not_started', 'deferred_at', 'changed_types', 'task_state',
-  'result_size', 'error_args' }
+  'result_size', 'error_args', 'hook_id' }
 
 -- Replaces a payload, with its size and its search tags.
 local function edit_payload(id, payload, search)
@@ -54,6 +54,9 @@ local function replay(K, id, action_id, may_replay, from_step, payload, search)
   end
   if job.steps then
     rewind_steps(job, first_step and first_step.n, fields)
+  end
+  if job.hook_id then
+    withdraw_hook(job)
   end
   change_state(job, 'ready', fields)
   if from == 'running' and job.unique_key then

@@ -1,9 +1,9 @@
--- Changes the state of a job, together with its set, `rev`, counts, error group, resources and journal entry.
+-- Changes the state of a job, together with its set, `rev`, counts, error group, resources, hook and journal entry.
 --
 -- A script reads a job with `load_job`, decides, and calls `change_state`. It then counts the event and wakes a worker.
 -- Only enqueue, claim (with the held jobs of fairness.lua), promote and the completion in settle write `state`
 -- themselves, because they batch the writes of many jobs.
--- uses records, index, journal, resources, error_groups, job_keys
+-- uses records, index, journal, resources, error_groups, job_keys, failure_hook
 
 local STATES = { ready = true, running = true, scheduled = true, retrying = true, completed = true, cancelled = true,
   dead = true, deleted = true }
@@ -87,4 +87,7 @@ local function change_state(job, to, fields, time)
   update_job(job, fields)
   enter_state(job, time or NOW_TEXT)
   count_state(job.type, from, to)
+  if job.on_failure and (to == 'dead' or to == 'cancelled') and from and not ENDED[from] then
+    enqueue_hook(job)
+  end
 end

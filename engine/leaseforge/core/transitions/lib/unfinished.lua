@@ -135,7 +135,7 @@ end
 local function settle_unfinished(K, id, outcome, detail, payload)
   local job, revised = load_job(id), revised_fields(detail)
   local expires_at = revised.expires_at == nil and job.expires_at or revised.expires_at
-  local fields = { settled = job.token }
+  local fields = { settled = job.token, on_failure = detail.on_failure }
   if outcome == 'fail' and take_free_retry(job, fields, detail) then
     outcome = 'snooze'
   end

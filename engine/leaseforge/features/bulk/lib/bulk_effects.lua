@@ -35,6 +35,7 @@ local function describe_jobs(K, jobs, action, value)
       count_if('final_jobs', job.members and may_pass_members(job, action))
     else
       count_if('awaited', job.reply_as or job.batch_queue)
+      count_if('with_hook', job.on_failure)
       count_if('ready', job.state == 'ready' or job.waits == 'key')
     end
     if action == 'reschedule' then

@@ -71,6 +71,16 @@ def test_nothing_is_dropped_below_70_percent(queue):
     assert_sweeps_drop_nothing(queue)
 
 
+@pytest.mark.parametrize(("share", "removed"), [(0.55, 0), (0.65, 2)])
+def test_results_beyond_the_count_stay_only_below_60_percent(queue, share, removed):
+    ids = queue.add_many(3)
+    queue.exchange(0, [settlement(job, Outcome.COMPLETE, result=b"42") for job in queue.claim(3)])
+    queue.age("completed", ids, 120_000)
+    fill_to(queue, share)
+
+    assert queue.run(trim_call(queue.name, keep=1)) == (removed, False)
+
+
 def test_earlier_attempts_go_first_and_only_until_70_percent(queue):
     ids = fail(queue, 100, times=10, lines=["charging"])
     fill_to(queue, 0.73)

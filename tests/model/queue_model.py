@@ -75,24 +75,49 @@ class QueueModel(AttemptModel):
 
     def trim(self, limit: int, recent_ms: int, age_ms: int, keep: int) -> tuple[int, bool]:
         """Ended jobs beyond their age or number go: how many, and whether the limit was reached."""
-        left = limit
+        left, passed = limit, 0
         for state in ("completed", "cancelled", "dead"):
             age, most = (2**50, 2**50) if state == "dead" else (age_ms, keep)
             prefix = "dead_" if state == "dead" else ""
             age, most = int(self.limits.get(f"{prefix}keep_ms", age)), int(self.limits.get(f"{prefix}keep", most))
             ended = sorted((self.places[job_id], job_id) for job_id, job in self.jobs.items() if job.state == state)
             expired = sum(self._later_than(ended_at + age) for ended_at, _ in ended)
-            amount = min(left, max(expired, len(ended) - most, 0))
+            excess = len(ended) - most
+            keeps_results = (
+                state == "completed" and excess > 0 and "keep" not in self.limits and not self.is_memory_high
+            )
+            if keeps_results:
+                old = sum(self._later_than(ended_at + 600_000) for ended_at, _ in ended)
+                excess = max(min(excess, old), len(ended) - 10 * most)
+            amount = min(left, max(expired, excess, 0))
             for _, job_id in [pair for pair in ended if self._later_than(pair[0] + recent_ms)][:amount]:
                 self._forget(job_id)
                 self._count("trimmed")
                 left -= 1
+            if keeps_results:
+                seen, passed = self._trim_without_results(left, most, recent_ms)
+                left -= seen
         deleted = sorted((self.places[job_id], job_id) for job_id, job in self.jobs.items() if job.state == "deleted")
         erased = [job_id for at, job_id in deleted if self.is_memory_high or self._later_than(at + 86_400_000)]
         for job_id in erased[:left]:
             self._forget(job_id)
             left -= 1
-        return limit - left, left == 0
+        return limit - left - passed, left == 0
+
+    def _trim_without_results(self, limit: int, keep: int, recent_ms: int) -> tuple[int, int]:
+        """How many completed jobs beyond `keep` it looks at, and how many of them stay for their result."""
+        ended = sorted((self.places[job_id], job_id) for job_id, job in self.jobs.items() if job.state == "completed")
+        beyond = [job_id for _, job_id in ended[: max(0, len(ended) - keep)]]
+        ids = [job_id for job_id in beyond if self._later_than(self.places[job_id] + recent_ms)]
+        first = beyond.index(self.passed_result) + 1 if self.passed_result in beyond else 0
+        seen, passed = ids[first : first + limit], 0
+        for job_id in seen:
+            if self.jobs[job_id].result:
+                self.passed_result, passed = job_id, passed + 1
+            else:
+                self._forget(job_id)
+                self._count("trimmed")
+        return len(seen), passed
 
     def sweep(self, limit: int, max_recoveries: int, base_ms: int, cap_ms: int, bounds: Sequence[int]) -> Sweep:
         """Roll up, recover, promote, trim; `bounds` are the arguments of trim."""

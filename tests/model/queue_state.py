@@ -48,6 +48,7 @@ class QueueState:
     tokens_at: int = 0
     rate_timer: tuple[int, str] | None = None
     rolled: int | None = None
+    passed_result: str | None = None
     wake: int = 0
     wakes_later: bool = False
     counts: dict[str, int] = field(default_factory=dict)
@@ -130,6 +131,7 @@ class QueueState:
             "full_sweep_at": self.full_sweep_at,
             "recover_from": self.recover_from,
             "rolled": self.rolled,
+            "passed_result": self.passed_result,
             "tokens": None if self.tokens is None else float(self.tokens),
             "tokens_at": None if self.tokens is None else self.tokens_at,
             **dict(zip(("rate_timer_at", "rate_timer_owner"), self.rate_timer or (None, None), strict=True)),

@@ -22,20 +22,22 @@ lazy from leaseforge.core.transitions.enqueue import pack_job
 if TYPE_CHECKING:
     from leaseforge.tasks.definition import AnyTask
 
-_OF_QUEUES = {"queue", "priority", "key", "key_limit", "cost", "expires", "expires_at"}
-_OF_ATTEMPTS = {"max_attempts", "timeout", "retry_delay", "max_retry_delay", "keep_result"}
+_ALLOWED_OPTIONS = {
+    *("queue", "priority", "key", "key_limit", "cost", "expires", "expires_at"),
+    *("max_attempts", "timeout", "retry_delay", "max_retry_delay", "keep_result"),
+}
 
 
 def encode_hook(name: str, hook: AnyTask) -> str:
     """Returns the option `on_failure` for the jobs of the task `name`. Raises TaskError."""
+    for option, value in _list_options(hook).items():
+        if callable(value) or option not in _ALLOWED_OPTIONS:
+            problem = f"a function for {option}" if callable(value) else option
+            raise TaskError(f"task '{name}': its on_failure task '{hook.name}' must not have {problem}")
     try:
         job = _create_job(hook, b"")
     except BadInput as error:
         raise TaskError(f"task '{name}': its on_failure task '{hook.name}' has invalid options: {error}") from None
-    for option, value in _list_options(hook).items():
-        if callable(value) or option not in _OF_QUEUES | _OF_ATTEMPTS:
-            problem = f"a function for {option}" if callable(value) else option
-            raise TaskError(f"task '{name}': its on_failure task '{hook.name}' must not have {problem}")
     packed = pack_job(job)[5]
     extra = msgspec.msgpack.decode(packed) if packed else {}
     return msgspec.json.encode(FailureHook(job.type, job.queue, job.priority, extra)).decode()
@@ -47,12 +49,7 @@ def _list_options(hook: AnyTask) -> dict[str, Any]:
 
 
 def _create_job(hook: AnyTask, payload: bytes) -> NewJob:
-    """`encode_hook` refuses the options that this leaves out."""
-    options = _list_options(hook)
-    job = plain_job(hook.name, msgspec.Raw(payload), hook.queue, hook.priority)
-    if any(map(callable, options.values())):
-        return job
-    return set_options(job, {name: options[name] for name in options.keys() & (_OF_QUEUES | _OF_ATTEMPTS)})
+    return set_options(plain_job(hook.name, msgspec.Raw(payload), hook.queue, hook.priority), _list_options(hook))
 
 
 def create_hook_job(hook: AnyTask, job: NewJob, failure: JobFailure) -> NewJob:
@@ -89,9 +86,9 @@ def _is_same_parameter(own: Codec, ours: inspect.Parameter, hook: Codec, theirs:
     """A job does not store the arguments that its caller has left out, so the defaults matter."""
     if ours.kind != theirs.kind and {ours.kind, theirs.kind} & {ours.VAR_POSITIONAL, ours.VAR_KEYWORD}:
         return False
+    kind: Any = type(ours.default)
     with suppress(Exception):  # a class of the user may not be comparable
-        is_comparable = type(ours.default).__eq__ is not object.__eq__ or ours.default in (None, ours.empty)
-        if type(ours.default) is not type(theirs.default) or (is_comparable and ours.default != theirs.default):
+        if kind is not type(theirs.default) or (kind.__eq__ is not object.__eq__ and ours.default != theirs.default):
             return False
     types = own.find_type(ours.name), hook.find_type(theirs.name)
     return Any in types or types[0] == types[1]

@@ -190,7 +190,7 @@ class WorkerComparison(ComparisonBase):
     def _forward_step(self, model: QueueModel, step: Call[Any], answer: Any) -> None:
         match step.script.name:
             case "read_outbox":
-                total, waiting, _ = answer
+                total, waiting, *_ = answer
                 assert total == len(model.outbox)
                 assert {entry.job[0] for entry in waiting} <= model.outbox.keys()
             case "enqueue_forwarded":

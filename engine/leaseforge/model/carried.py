@@ -13,6 +13,8 @@ from leaseforge.model.mistakes import Mistake
 
 SENTRY: Final = ".sentry"
 """The name of Sentry's trace. No name of `carry` starts with a dot."""
+CLASSES: Final = ".classes"
+"""The name of the note of `sent_classes`. It describes the job's own payload."""
 _NAME = re.compile(r"\w[\w.-]{0,63}", re.ASCII)
 
 _getters: dict[str, Callable[[], object]] = {}
@@ -66,7 +68,8 @@ def inherit_context(own: str | None, parent: str | None, *, is_in_attempt: bool)
 
     Its own trace never counts, because the job may be a constant. Neither does that of a thread outside the attempt.
     """
-    values = read_context(parent) | {name: value for name, value in read_context(own).items() if name != SENTRY}
+    values = {name: value for name, value in read_context(parent).items() if name != CLASSES}
+    values |= {name: value for name, value in read_context(own).items() if name != SENTRY}
     if is_in_attempt and SENTRY in _getters and (headers := _get_json(SENTRY)):
         values[SENTRY] = json.loads(headers)
     return _encode(values) if values else None
@@ -87,7 +90,7 @@ def find_unknown_names(values: Mapping[str, object]) -> list[Mistake]:
     return [
         Mistake(f"The carried value {name!r} does not reach the tasks of this worker. {fix}", is_about_job=False)
         for name in values
-        if name not in _setters and name != SENTRY
+        if name not in _setters and name not in (SENTRY, CLASSES)
     ]
 
 

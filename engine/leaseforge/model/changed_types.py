@@ -29,13 +29,19 @@ from leaseforge.model.round_trip import (
     is_converted_again,
     is_equal,
 )
-from leaseforge.model.stored_classes import StoredClass, find_loaded_class, find_storable_class, name_class, short_name
+from leaseforge.model.stored_classes import (
+    MAX_PARTS,
+    MAX_PARTS_OF_CLASS,
+    StoredClass,
+    find_loaded_class,
+    find_storable_class,
+    name_class,
+    short_name,
+)
 
 MAX_TYPES_BYTES = 1024
 MAX_RESULT_TYPES_BYTES = 64
 """A longer mark takes the compact form from the record of its job. Only the name of a class is worth that."""
-_MAX_PARTS = 16
-_MAX_PARTS_OF_CLASS = 4
 _EXACT_TYPES = (str, int, bool, type(None))
 JSON_TYPES = SIMPLE_TYPES | {dict, list, tuple}
 
@@ -205,7 +211,7 @@ class ValueDecoder:
             if path and self._may_change_class(difference):
                 seen.add(place)
                 counts[cls] = counts.get(cls, 0) + 1
-                if counts[cls] <= _MAX_PARTS_OF_CLASS and len(mark.parts) < _MAX_PARTS:
+                if counts[cls] <= MAX_PARTS_OF_CLASS and len(mark.parts) < MAX_PARTS:
                     mark.parts.append(StoredClass.of(cls, path))
             if not mark.more and difference.has_lost_type and self._annotation.is_untyped_at(path):
                 seen.add(place)

@@ -15,6 +15,9 @@ from leaseforge.model.annotations import Path, is_record, without_type_arguments
 from leaseforge.model.payloads import is_lazy_text, to_plain
 from leaseforge.model.round_trip import find_record_bases
 
+MAX_PARTS = 16
+MAX_PARTS_OF_CLASS = 4
+"""The limits for the parts of one value whose classes are stored."""
 _MAX_KEY_LENGTH = 64
 _MAIN_MODULES = ("__main__", "__mp_main__")
 _PLAIN_TYPES = (str, int, float, list, dict, frozendict, msgspec.Raw)

@@ -98,9 +98,9 @@ def as_argument(value, annotation):
 
 
 def by_name(value, annotation):
-    takes = taking(annotation)
+    job = named_job("takes", {"value": value})
     try:
-        return takes.decode(named_job("takes", {"value": value}).payload)["value"]
+        return taking(annotation).codec.decode(job.payload, job.context)["value"]
     except BadPayload:
         return REFUSED
 
@@ -242,8 +242,7 @@ def test_constraints_subclasses_and_unset_fields_hold_at_any_depth(send, count, 
         if send is not as_result:
             received = send(put(Changes(name="Ada")), name(Changes))
             assert b"email" not in named_job("again", received).payload
-        if send is not by_name:
-            assert send(put(child), name(base)) == (REFUSED if depth or send is as_argument else child)
+        assert send(put(child), name(base)) == (REFUSED if depth or send in (as_argument, by_name) else child)
 
 
 class Order(TypedDict):

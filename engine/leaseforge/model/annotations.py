@@ -93,6 +93,13 @@ class Annotation:
         """True if it names a TypedDict with `extra_items`, at any depth. Decoding drops these items."""
         return any(map(_has_extra_items, self._all_types))
 
+    @cached_property
+    def has_model_beside_dict(self) -> bool:
+        """True if it has a union of a model and `dict`, at any depth."""
+        unions = [_members(part) for each in self._all_types for part in self._parts_of(each).values()]
+        classes = ([get_origin(each) or each for each in union] for union in (_members(self._root), *unions))
+        return any(dict in union and any(map(is_model, union)) for union in classes)
+
     def has_extra_items_at(self, path: Path) -> bool:
         """Returns whether the part at this path is such a TypedDict."""
         return any(map(_has_extra_items, self._types_at(path)))
@@ -100,6 +107,15 @@ class Annotation:
     def is_untyped_at(self, path: Path) -> bool:
         """Returns whether the part at this path arrives as plain JSON, although no annotation asks for that."""
         return any(map(self._is_untyped, self._types_at(path)))
+
+    @cached_property
+    def has_float(self) -> bool:
+        """True if the annotation names `float`, at any depth."""
+        return float in self._all_types
+
+    def takes_float_at(self, path: Path) -> bool:
+        """Returns whether a reader expects a float at this path to arrive as it is."""
+        return any(each is float or self._is_untyped(each) for each in self._types_at(path))
 
     def union_at(self, path: Path) -> list[Any]:
         """Returns the types that the part at this path may have, if there are several. None does not count."""

@@ -40,7 +40,7 @@ class StoredClass(msgspec.Struct, omit_defaults=True):
         """Describes a class."""
         real = without_type_arguments(real)
         bases = dict.fromkeys(short_name(base.__name__) for base in find_record_bases(real))
-        return cls(name_class(real), [*bases], [key[:_MAX_KEY_LENGTH] if type(key) is str else key for key in path])
+        return cls(name_class(real), [*bases], shorten_path(path))
 
     def find_base(self, records: list[type]) -> str:
         """Returns the name of one of its bases in `records`, unless they have the class itself. Otherwise ''."""
@@ -64,6 +64,11 @@ def name_class(cls: type) -> str:
     """Returns `module:Class`. The main program has the name under which a worker imports it."""
     module = _name_main_module() if cls.__module__ in _MAIN_MODULES else cls.__module__
     return f"{module}:{cls.__qualname__}"
+
+
+def shorten_path(path: Path) -> list[str | int | None]:
+    """Returns a path for storing. The key of a dictionary can have any length."""
+    return [key[:_MAX_KEY_LENGTH] if type(key) is str else key for key in path]
 
 
 def short_name(name: str) -> str:

@@ -1,6 +1,7 @@
 """A result or a signal keeps its class. The reader finds the class among the loaded ones, and never imports."""
 
 import json
+import math
 import sys
 import uuid
 from dataclasses import dataclass
@@ -9,6 +10,7 @@ from decimal import Decimal
 from types import ModuleType
 from typing import Any, Literal
 
+import msgspec
 import pytest
 from pydantic import BaseModel, ConfigDict, Field, RootModel
 
@@ -118,6 +120,7 @@ class Place(BaseModel):
     [
         (b"123", MISSING, b"123"),
         (Box(DAY), Box, Box(DAY)),
+        ({DAY}, MISSING, {DAY}),
         (Box({"key": Plan()}), MISSING, REFUSED),
         (Fraud(1), Review | None, Fraud(1)),
         (Fraud(1), Any, {"order": 1, "since": "2030-01-02"}),
@@ -143,6 +146,35 @@ def test_class_in_a_function_is_found_only_below_its_annotation(send):
 
     assert send(Local(1), Review) == Local(1)
     assert send(Local(1), MISSING) is REFUSED
+
+
+class Reading(BaseModel):
+    value: float | None
+
+
+@pytest.mark.parametrize("send", [as_result, as_step])
+@pytest.mark.parametrize(
+    ("value", "annotation", "expected"),
+    [
+        (math.nan, float | None, REFUSED),
+        (math.inf, float, REFUSED),
+        ({7: [None, -math.inf]}, dict[int, list[float | None]], REFUSED),
+        (Reading(value=math.nan), Reading, REFUSED),
+        ([None, 1.5], list[float | None], [None, 1.5]),
+        ([msgspec.Raw(b"null")], list[float | None], [None]),
+        ((math.nan, 1.5), tuple[Any, float], (None, 1.5)),
+    ],
+)
+def test_nan_becomes_none_only_for_any(send, value, annotation, expected):
+    assert send(value, annotation) == expected
+
+
+def test_error_for_nan_names_its_place_and_a_fix_that_reads_the_stored_result():
+    body, mark = ValueDecoder(dict[str, float]).encode({"mean": math.nan}, is_task_result=True)
+
+    with pytest.raises(ChangedValue, match=r"result\.mean is NaN or infinite.* annotate it as Any"):
+        ValueDecoder(dict[str, float]).read(body, mark)
+    assert ValueDecoder(dict[str, Any]).read(body, mark) == {"mean": None}
 
 
 def test_placeholder_of_a_subclass_leads_to_its_use():

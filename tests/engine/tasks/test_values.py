@@ -374,6 +374,18 @@ def test_argument_that_would_arrive_as_another_member_of_its_union_is_refused():
         taking(list[Contact]).job([Contact(credit=PRICE)])
 
 
+class StrictChanges(Changes, extra="forbid"): ...
+
+
+def test_dictionary_that_would_lose_keys_to_a_model_of_its_union_is_refused():
+    event = {"name": "Ada", "amount": 7}
+
+    with pytest.raises(BadInput, match=r"value\[0\]: .* dict arrives as Changes, without its other keys.*forbid"):
+        taking(list[Changes | dict[str, Any]]).job([event])
+    assert as_argument(event, StrictChanges | dict) == event
+    assert as_argument({"name": "Ada"}, Changes | dict) == as_argument(event, Changes | None) == Changes(name="Ada")
+
+
 class Note(BaseModel):
     name: str = ""
     text: str = ""

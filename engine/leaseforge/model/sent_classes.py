@@ -58,6 +58,7 @@ def find_lost_subclass(context: str, payload: bytes, decoded: object) -> str:
 def _find_subclasses(payload: object) -> list[StoredClass]:
     places: dict[type, dict[tuple[object, ...], Path]] = {}
     pending: list[tuple[Path, Any]] = [((), payload)]
+    seen = set()
     for path, value in pending:
         if _counts_as_plain(value):
             continue
@@ -65,7 +66,9 @@ def _find_subclasses(payload: object) -> list[StoredClass]:
             paths = places.setdefault(type(value), {})
             if len(paths) < MAX_PARTS_OF_CLASS:  # one item of a list stands for all
                 paths.setdefault(tuple(key for key in path if not isinstance(key, int)), path)
-        pending += [((*path, key), part) for key, part in list_parts(value) if type(part) not in SIMPLE_TYPES]
+        if id(value) not in seen:  # a field that a model excludes from JSON can lead back to it
+            seen.add(id(value))
+            pending += [((*path, key), part) for key, part in list_parts(value) if type(part) not in SIMPLE_TYPES]
     return [StoredClass.of(cls, path) for cls, paths in places.items() for path in paths.values()][:MAX_PARTS]
 
 

@@ -230,7 +230,7 @@ def now() -> datetime:
     ("result", "changed"),
     [
         ([datetime.now(UTC)], "datetime in result[0]"),
-        ([{uuid.uuid4()}], "UUID in result[0][0]"),
+        ({uuid.uuid4(), Decimal(1)}, " in result[0] would arrive as plain JSON"),
         ({"prices": [Decimal("9.90")]}, "Decimal in result.prices[0]"),
         ([Order(Decimal(1))], "Order in result[0]"),
         ({7: "ada"}, "int in a key of result"),

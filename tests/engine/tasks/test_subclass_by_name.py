@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from uuid import UUID
 
 import pytest
+from pydantic import BaseModel, Field
 
 from leaseforge import Client, Context, Continue, Worker, named_job, task
 from tests.engine.tasks.test_values import DAY, ID, REFUSED, Box, Customer, Fraud, Review, Supplier, by_name
@@ -34,6 +35,18 @@ class Label(Tag): ...
 )
 def test_subclass_never_arrives_as_its_base(value, annotation, expected):
     assert by_name(value, annotation) == expected
+
+
+class Folder(BaseModel):
+    children: list[Folder] = []
+    parent: Folder | None = Field(default=None, exclude=True)
+
+
+def test_model_may_refer_to_its_parent():
+    root = Folder(children=[Folder()])
+    root.children[0].parent = root
+
+    assert by_name(root, Folder) == Folder(children=[Folder()])
 
 
 @task

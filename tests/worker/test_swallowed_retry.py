@@ -182,6 +182,13 @@ def swallows_below_a_handler_of_groups():
         time.time()
 
 
+async def gathers_below_a_handler_of_groups():
+    try:
+        await run_group(inspects_gathered_results)
+    except* Retry:
+        time.time()
+
+
 def wraps_a_retry_and_ignores_that():
     def call():
         try:
@@ -284,6 +291,7 @@ def forgets_raise_under_except():
         (gathers_a_direct_call, "stayed in a future"),
         (swallows_a_group, "`except Retry: raise`"),
         (swallows_below_a_handler_of_groups, "`except Retry: raise`"),
+        (gathers_below_a_handler_of_groups, "stayed in a future"),
         (wraps_a_retry_and_ignores_that, "`except Retry: raise`"),
         (handles_all_but_the_first, "`except Retry: raise`"),
         (handles_all_futures_but_one, "stayed in a future"),

@@ -37,6 +37,7 @@ class RetryPath:
         """The asyncio tasks that wait for it, each with its outermost frame."""
         self._is_in_pool, self._map = pool_thread.caller is not None, pool_thread.map
         self._is_handled_in_group = any(_handles_group(frame, retry) for frame, _ in walk_stack(sys._getframe()))
+        self._tasks_below_handler: list[asyncio.Task[Any]] = []
         if task is not None:
             self._add_waiters(task)
             if self._is_in_pool:  # a thread does not see the frames of the running asyncio task
@@ -50,8 +51,10 @@ class RetryPath:
             return
         while pending and (graph := pending.pop()):
             pending += graph.awaited_by
-            if any(_handles_group(entry.frame, self._retry) for entry in graph.call_stack):
+            frames = (entry.frame for entry in graph.call_stack)
+            if not self._is_handled_in_group and any(_handles_group(frame, self._retry) for frame in frames):
                 self._is_handled_in_group = True
+                self._tasks_below_handler = [each for each in list(self.tasks) if each is not graph.future]
             if isinstance(graph.future, asyncio.Task):
                 self.tasks.setdefault(graph.future, getattr(graph.future.get_coro(), "cr_frame", None))
                 if graph.awaited_by and graph.future not in _waits:
@@ -62,7 +65,8 @@ class RetryPath:
         if self._retry.__traceback__ is None:
             return False
         frame = self._retry.__traceback__.tb_frame
-        if self._is_handled_in_group and not _next_operations(frame)[0].startswith("RETURN"):
+        can_reach_group = self._is_handled_in_group and not any(map(_has_returned, self._tasks_below_handler))
+        if can_reach_group and not _next_operations(frame)[0].startswith("RETURN"):
             return False
         if any(frame is outermost and self._has_ended(task) for task, outermost in list(self.tasks.items())):
             return True  # it stays in the asyncio task, whatever the last function has done with it
@@ -97,6 +101,10 @@ def _note_wait(task: asyncio.Task[Any], waiter: asyncio.Future[Any]) -> None:
                 graph = asyncio.capture_call_graph(other, limit=0)
                 if graph and any(each.future is waiter for each in graph.awaited_by):
                     _waits[other] = wait
+
+
+def _has_returned(task: asyncio.Task[Any]) -> bool:
+    return task.done() and not task.cancelled() and task.exception() is None
 
 
 def _is_of_pool(frame: FrameType) -> bool:

@@ -75,10 +75,10 @@ class RetryPath:
 
     def is_pending(self) -> bool:
         """True if the `Retry` is in a future or may be on its way there. The task can still handle it, or lose it."""
-        own, *waiters = list(self.tasks) or [None]
-        if own is not None and waiters and not own.done():
+        tasks = list(self.tasks)
+        if len(tasks) > 1 and not tasks[0].done():
             return True
-        is_in_future = self._is_in_pool or (own is not None and own.done())
+        is_in_future = self._is_in_pool or any(task.done() for task in tasks)
         return is_in_future and (self._retry.__traceback__ is None or self.is_lost())
 
     def list_waits(self, *, only_reached: bool = False) -> set[object]:

@@ -5,7 +5,7 @@ import json
 from tests.releases.dumps import FOLDER, LATEST
 from tests.releases.surface import read_surface
 
-REMOVED: set[str] = {"log events: step_result_unstored"}
+REMOVED: set[str] = {"log events: step_result_unstored", "python: leaseforge.task(priority=0)"}
 """Entries that the next release removes on purpose. Each needs its step in docs/upgrading.md."""
 
 

@@ -25,6 +25,7 @@ from leaseforge_api.schedules.routes import schedules_router
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_api.server.query_check import QueryCheck
 from leaseforge_api.steps.routes import steps_router
+from leaseforge_api.streams.routes import streams_router
 from leaseforge_api.system.routes import system_router
 from leaseforge_api.tokens.routes import tokens_router
 from leaseforge_api.users.routes import users_router
@@ -60,6 +61,7 @@ def create_api_router() -> Router:
             queues_router,
             sessions_router,
             steps_router,
+            streams_router,
             system_router,
             tokens_router,
             users_router,

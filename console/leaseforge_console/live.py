@@ -13,7 +13,7 @@ import msgspec
 from litestar.response import ServerSentEventMessage, Stream
 
 from leaseforge.store.async_store import Store
-from leaseforge_api.streams import closing_stream
+from leaseforge_api.server.closing_stream import EVENT_HEADERS, closing_stream
 from leaseforge_console.layout import PageInfo
 from leaseforge_control.live.poller import Listener, Topic, Update
 from leaseforge_control.live.snapshot import Snapshot
@@ -51,8 +51,7 @@ def find_regions(html: str) -> dict[str, str]:
 
 def stream_updates(listener: Listener, render: Render) -> Stream:
     """Builds the streaming response, which proxies must not buffer."""
-    headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
-    return closing_stream(_events(listener, render), media_type="text/event-stream", headers=headers)
+    return closing_stream(_events(listener, render), media_type="text/event-stream", headers=EVENT_HEADERS)
 
 
 async def _events(listener: Listener, render: Render) -> AsyncIterator[bytes]:

@@ -58,7 +58,7 @@ class Route:
 
     @property
     def is_stream(self) -> bool:
-        return self.template == "/api/events"
+        return self.template in ("/api/events", "/api/jobs/{job_id}/stream")
 
     def is_open_to(self, role: Role) -> bool:
         wanted: tuple[Permission, ...] = self.opt.get(PERMISSION, ())

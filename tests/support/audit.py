@@ -8,7 +8,7 @@ from leaseforge.model.jobs import JobState
 
 STATES = tuple(str(state) for state in JobState)
 TERMINAL = frozenset({"completed", "dead", "cancelled", "deleted"})
-PARTS = ("in", "out", "log", "history", "corrupt", "steps")
+PARTS = ("in", "out", "log", "history", "corrupt", "steps", "stream")
 """What may stand behind a job's record key."""
 SEQUENCE_DIGITS = 16
 MEMORY_CHECKS = ("room_seen_at", "no_room", "passed_kept")

@@ -17,7 +17,7 @@ from leaseforge_api.events.feed import EventFeed
 from leaseforge_api.events.job_stream import follow_job
 from leaseforge_api.events.schemas import EventTopic
 from leaseforge_api.events.stream import TokenValidity, bearer_of, stream_events
-from leaseforge_api.streams import closing_stream
+from leaseforge_api.server.closing_stream import EVENT_HEADERS, closing_stream
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -70,9 +70,7 @@ async def watch(
         followed = await _followed(store, job, topics, identity)
         reservation = live.reserve_job_stream(identity.username)
         content = follow_job(store, live, reservation, token_validity, bearer_of(request), followed)
-    # The second header stops proxies from buffering events.
-    headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
-    return closing_stream(content, media_type="text/event-stream", headers=headers)
+    return closing_stream(content, media_type="text/event-stream", headers=EVENT_HEADERS)
 
 
 async def _followed(store: Store, job_id: str, topics: str | None, identity: Identity) -> Job:

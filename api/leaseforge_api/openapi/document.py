@@ -49,6 +49,12 @@ _STREAMS: Mapping[str, tuple[str, str]] = {
         'event: queue\ndata: {"name":"mail","paused":false,"counts":{"ready":12},"totals":{},"limits":{}}\n\n'
         'id: 3f0a9c1b77d2-1\nevent: synced\ndata: {"at":"2026-11-30T08:00:00.000Z"}\n\n',
     ),
+    "/api/jobs/{job_id}/stream": (
+        "text/event-stream",
+        'id: 1796025600000000-1\nevent: start\ndata: {"part":"","value":null}\n\n'
+        'id: 1796025600000000-2\nevent: value\ndata: {"part":"","value":"Hi"}\n\n'
+        'id: 1796025600000000-2-0\nevent: end\ndata: {"part":"","value":"completed"}\n\n',
+    ),
     "/api/audit/export": ("application/x-ndjson", '{"sequence":1,"id":"0f8c...","action":"queue.purge","...":null}\n'),
 }
 # Routes that answer a repeated request with another status.

@@ -90,6 +90,8 @@ def take_orders(count: int, *, bank: str = "southbank") -> Plan[None]:
         jobs.append(shop.place_order.job(order, created_by=CREATOR))
         if number % 4 == 0:
             jobs.append(_webhook(customer, "order.placed", number))
+        if number % 10 == 0:
+            jobs.append(shop.draft_reply.job(order, created_by=CREATOR))
     yield from enqueue_jobs(jobs)
 
 

@@ -14,6 +14,12 @@ from leaseforge import AsyncSteps, Context, task
 
 FAULTY_BANK = "northbank"
 _CARRIERS = ("road", "rail", "sea", "air")
+_REPLY = (
+    "Dear {customer},\n\nthank you for asking about order {order}. We have received your payment of {amount} EUR, and "
+    "our warehouse in Hamburg is packing the goods now. The courier collects them this afternoon, so they should "
+    "reach you within two working days. You will get the tracking number by mail.\n\nIf anything is missing or "
+    "damaged, reply to this message within 30 days, and we will replace it.\n\nKind regards\nThe shop"
+)
 
 
 class Order(msgspec.Struct):
@@ -141,6 +147,16 @@ async def export_orders(ctx: Context, export: Export) -> None:
         ctx.progress(10 * part, f"part {part} of 10")
 
 
+@task(name="shop.draft_reply", queue="shop-support", search=["order", "customer"])
+async def draft_reply(ctx: Context, order: Order) -> str:
+    """Writes an answer to a customer word by word, as a language model does."""
+    reply = _REPLY.format(customer=order.customer.title(), order=order.order, amount=order.amount)
+    for word in reply.split(" "):
+        await _work(0.3)
+        ctx.emit(f"{word} ")
+    return reply
+
+
 async def _send_part(*, is_lost: bool) -> None:
     reply = asyncio.Event()
     if not is_lost:
@@ -176,4 +192,5 @@ TASKS = (
     report_newsletter,
     call_webhook,
     export_orders,
+    draft_reply,
 )

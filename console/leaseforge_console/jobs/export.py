@@ -18,7 +18,7 @@ from leaseforge.model.query import MAX_QUERY_LENGTH, JobQuery, parse_query
 from leaseforge.observability import log_events
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_api.dependencies import SessionsDep
-from leaseforge_api.streams import closing_stream
+from leaseforge_api.server.closing_stream import closing_stream
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
 from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_console.context import Ctx, RequestContext

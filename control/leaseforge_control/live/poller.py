@@ -201,11 +201,12 @@ class Live:
         self._wake.set()
         return Listener(self, feed, session, Reservation(lambda: self._release(topic, feed, user, session)))
 
-    def reserve_job_stream(self, user: str) -> Reservation:
-        """Counts a stream that waits for one job and needs no topic. Raises TooManyStreams."""
+    def reserve_job_stream(self, user: str | None = None) -> Reservation:
+        """Counts a stream that follows one job, also against the limit of `user` if given. Raises TooManyStreams."""
         if self._job_streams >= MAX_JOB_STREAMS:
             raise TooManyStreams(f"this server already follows {MAX_JOB_STREAMS:,} jobs")
-        self._count_stream(user)
+        if user is not None:
+            self._count_stream(user)
         self._job_streams += 1
         return Reservation(lambda: self._release_job_stream(user))
 
@@ -214,9 +215,10 @@ class Live:
             raise TooManyStreams(f"you already have {MAX_STREAMS_PER_USER} open streams")
         self._streams[user] += 1
 
-    def _release_job_stream(self, user: str) -> None:
+    def _release_job_stream(self, user: str | None) -> None:
         self._job_streams -= 1
-        _count_down(self._streams, user)
+        if user is not None:
+            _count_down(self._streams, user)
 
     def _release(self, topic: Topic, feed: _Feed, user: str, session: str) -> None:
         feed.listeners -= 1

@@ -4,7 +4,7 @@ import asyncio
 import decimal
 import threading
 from collections import deque
-from collections.abc import Coroutine, Iterable
+from collections.abc import Coroutine, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from contextvars import Context, copy_context
@@ -17,18 +17,19 @@ from leaseforge.client.results import has_running_loop
 from leaseforge.model.errors import JobFailed, JobNotFound
 from leaseforge.model.job_request import NO_PAYLOAD, JobOrId
 from leaseforge.model.jobs import Job, JobOptions, JobRef, JobState, NewJob, Seconds
+from leaseforge.model.streams import StreamEvent
 from leaseforge.observability import sentry, tracing
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.tasks.definition import AnyTask, build_job
 from leaseforge.tasks.django_connections import pass_on_shared_connections, share_async_connections, share_connections
-from leaseforge.testing.eager_jobs import EagerAttempt, EagerJob, check_unique_key
+from leaseforge.testing.eager_jobs import EagerAttempt, EagerJob, EndedJob, check_unique_key
 
 MAX_KEPT_JOBS = 10_000
 MAX_KEPT_TRACEBACKS = 10
 """A traceback keeps the variables of its frames alive. The history of each job has it as text."""
 
-_ended: dict[str, tuple[Job, BaseException | None]] = {}
-"""The newest jobs of all eager clients, each with the exception of its last attempt."""
+_ended: dict[str, EndedJob] = {}
+"""The newest jobs of all eager clients."""
 _with_traceback: deque[BaseException] = deque()
 _lock = threading.Lock()
 
@@ -36,8 +37,8 @@ _lock = threading.Lock()
 class EagerClient(Client):
     """Runs each job in the caller, with its retries, children and follow-ups. The default client in eager mode.
 
-    `enqueue`, `enqueue_many`, `result`, `wait`, `job` and `cancel` need no Redis. They know the last 10,000 jobs of
-    this process. All other methods use Redis.
+    `enqueue`, `enqueue_many`, `result`, `wait`, `job`, `stream` and `cancel` need no Redis. They know the last 10,000
+    jobs of this process. All other methods use Redis.
 
     With `raises`, `enqueue` raises the exception of a dead job. Jobs that a task enqueues do not fail that task: the
     outermost `enqueue` raises their exception.
@@ -99,7 +100,7 @@ class EagerClient(Client):
 
     def job(self, job: JobOrId, /) -> Job:
         """Returns an ended job."""
-        return _find(job)[0]
+        return _find(job).job
 
     def wait(self, job: JobOrId, /, *, timeout: Seconds | None = None) -> Job:
         """Returns an ended job."""
@@ -107,10 +108,17 @@ class EagerClient(Client):
 
     def result(self, job: JobOrId, task: AnyTask | None = None, /, *, timeout: Seconds | None = None) -> Any:
         """Returns the result of a job. Raises JobFailed, with the task's exception as its `__cause__`."""
-        ended, exception = _find(job)
+        ended, exception, _ = _find(job)
         if ended.state is not JobState.COMPLETED:
             raise JobFailed(ended) from exception
         return results.read_result(ended, task or getattr(job, "task", None))
+
+    def stream(
+        self, job: JobOrId, /, *, after: str | None = None, timeout: Seconds | None = None
+    ) -> Iterator[StreamEvent]:
+        """Yields the events of an ended job."""
+        ended = _find(job)
+        yield from ended.stream.read(ended.job.state, after)
 
     def cancel(self, job: JobOrId, /, *, interrupt: bool = True, action_id: str | None = None) -> bool:
         """Returns False, because the job has ended."""
@@ -126,14 +134,14 @@ def _start(new_job: NewJob[Any]) -> EagerJob:
     return job
 
 
-def _keep(job: Job, exception: BaseException | None) -> None:
+def _keep(ended: EndedJob) -> None:
     with _lock:
-        _ended.pop(job.id, None)
-        _ended[job.id] = job, exception
+        _ended.pop(ended.job.id, None)
+        _ended[ended.job.id] = ended
         if len(_ended) > MAX_KEPT_JOBS:
             del _ended[next(iter(_ended))]
-        if exception is not None:
-            _with_traceback.append(exception)
+        if ended.exception is not None:
+            _with_traceback.append(ended.exception)
 
 
 def _drop_old_tracebacks() -> None:
@@ -150,7 +158,7 @@ def _drop_old_tracebacks() -> None:
             pending += error.exceptions if isinstance(error, BaseExceptionGroup) else ()
 
 
-def _find(job: JobOrId) -> tuple[Job, BaseException | None]:
+def _find(job: JobOrId) -> EndedJob:
     job_id, _ = plans.id_and_queue(job)
     if (found := _ended.get(job_id)) is None:
         raise JobNotFound(job_id)

@@ -22,6 +22,7 @@ from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.queue_order import QueueSelection
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.settings import WorkerSettings
+from leaseforge_worker.streams.writer import StreamWriter
 from tests.worker.builders import Clock
 
 MINUTES_10 = 600.0
@@ -157,6 +158,7 @@ class IdleWorker:
     def _report_progress(self) -> Callable[[], Awaitable[float]]:
         reporter = ProgressReporter(
             store=self.redis,
+            streams=StreamWriter(self.redis, self.monitor),
             running=lambda: [],
             settlements=SettlementQueues(ClaimedJobs()),
             stop_cancelled=lambda job: None,

@@ -16,6 +16,7 @@ from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.loops.progress_reporter import EVERY_S, ProgressReporter
 from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.streams.writer import StreamWriter
 from tests.worker.builders import Clock, claimed_job
 
 
@@ -80,6 +81,7 @@ class ReporterHarness:
         self.monitor = Monitor(self.clock)
         self.reporter = ProgressReporter(
             store=self,
+            streams=StreamWriter(self, self.monitor),
             running=lambda: self.running,
             settlements=self.settlements,
             stop_cancelled=self.cancelled.append,

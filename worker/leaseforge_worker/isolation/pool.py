@@ -34,6 +34,7 @@ from leaseforge_worker.isolation.protocol import (
     StepAnswer,
     StepCall,
     StopRun,
+    StreamFrame,
     Suspended,
     TaskUnavailable,
     ToListener,
@@ -361,6 +362,8 @@ class ChildPool:
                     job.report_progress(*message.progress)
                 for field, value in message.values.items():
                     job.report_value(field, value)
+            case StreamFrame(step, value):
+                job.emit(step, value)
             case MistakeFrame(mistake):
                 job.open_checks().warn(mistake)
             case StepCall(number, request):

@@ -13,7 +13,7 @@ class SettlementQueues:
     """The ended attempts of each queue, in the order they ended. Event loop only.
 
     `Attempts` adds them, and `ClaimLoop` takes them. Redis refuses progress after a settlement, so an attempt with
-    unsent progress first waits in `awaiting_progress` for `ProgressReporter`.
+    unsent progress or output first waits in `awaiting_progress` for `ProgressReporter`.
     """
 
     def __init__(self, claimed_jobs: ClaimedJobs) -> None:
@@ -28,8 +28,9 @@ class SettlementQueues:
         """Takes an ended attempt. Without a settlement another worker has claimed the job, so nothing is sent."""
         if job.settlement is None:
             self._claimed_jobs.discard(job)
-        elif job.progress is not None and job.progress.has_unsent:
-            job.progress.close()
+        elif (job.progress and job.progress.has_unsent) or (job.stream and job.stream.has_unsent):
+            if job.progress is not None:
+                job.progress.close()
             self.awaiting_progress[job] = None
             self.progress_due.set()
         else:

@@ -15,6 +15,7 @@ from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.runtime.periodic import PeriodicLoop
+from leaseforge_worker.streams.writer import StreamWriter
 
 log = structlog.get_logger()
 
@@ -27,7 +28,7 @@ _BATCH_SIZE = 20
 class ProgressReporter:
     """Sends new progress and log lines to Redis once a second.
 
-    When an attempt ends, its last progress is sent before its settlement, because Redis refuses it afterwards.
+    When an attempt ends, its last progress and output are sent before its settlement. Redis refuses them afterwards.
     If Redis replies that the job is cancelled or has another owner, `stop_cancelled` or `stop_fenced` is called.
     `wake` is called with a queue whose ended attempts cannot be settled, because their progress was not sent.
     """
@@ -36,6 +37,7 @@ class ProgressReporter:
         self,
         *,
         store: Store,
+        streams: StreamWriter,
         running: Callable[[], Iterable[ClaimedJob]],
         settlements: SettlementQueues,
         stop_cancelled: Callable[[ClaimedJob], None],
@@ -44,6 +46,7 @@ class ProgressReporter:
         wake: Callable[[str], None] = lambda _queue: None,
     ) -> None:
         self._store = store
+        self._streams = streams
         self._running = running
         self._settlements = settlements
         self._stop_cancelled = stop_cancelled
@@ -83,6 +86,7 @@ class ProgressReporter:
     async def _send_queue(self, queue: str, reporting: list[ClaimedJob]) -> StoreError | None:
         """Sends the progress of one queue. Returns the error, because in a cluster other queues may still work."""
         try:
+            await self._streams.flush(queue, [job for job in reporting if job in self._ended])
             for first in range(0, len(reporting), _BATCH_SIZE):
                 await self._send(queue, reporting[first : first + _BATCH_SIZE])
         except StoreError as error:
@@ -90,6 +94,7 @@ class ProgressReporter:
             if any(job in self._ended for job in reporting):
                 self._wake(queue)  # later queues leave the slots of these jobs free until this queue sends a call
             return error
+        self._redis_status.worked(f"progress:{queue}")
         return None
 
     async def _send(self, queue: str, reporting: list[ClaimedJob]) -> None:
@@ -103,7 +108,6 @@ class ProgressReporter:
         try:
             replies = await self._store.run_many(calls) if calls else []
         except ScriptFault as error:
-            self._redis_status.worked(f"progress:{queue}")
             if len(reporting) > 1:  # try one by one, so that one bad job does not block the others
                 for job in reporting:
                     await self._send(queue, [job])
@@ -113,7 +117,6 @@ class ProgressReporter:
         else:
             if calls:
                 self._metrics.called("progress", self._clock() - sent_at)
-                self._redis_status.worked(f"progress:{queue}")
         refused = {job: reply for job, reply in zip(senders, replies, strict=True) if reply is not ResultCode.OK}
         for job in reporting:
             self._handle_reply(job, refused.get(job, ResultCode.OK))
@@ -127,7 +130,8 @@ class ProgressReporter:
         elif reply is ResultCode.CANCELLED:
             self._stop_cancelled(job)
         if job in self._ended:
-            if job.has_unsent_progress and reply is not ResultCode.FENCED:
+            has_unsent = job.has_unsent_progress or (job.stream is not None and job.stream.has_unsent)
+            if has_unsent and reply is not ResultCode.FENCED:
                 self._loop.request_round()  # more was reported after the last request
             else:
                 del self._ended[job]

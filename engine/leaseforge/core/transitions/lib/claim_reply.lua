@@ -11,7 +11,7 @@ local CLAIM_FIELDS = { token = true, attempts = true, type = true, created_at = 
 local OPTIONAL_FIELDS = { content_type = true, failures = true, recoveries = true, replays = true, priority = true,
   options = true, tags = true, traceparent = true, tracestate = true, root = true, scheduled_at = true,
   batch = true, batch_queue = true, members = true, reply_as = true, step = true, edited = true, deferred_at = true,
-  failure = true }
+  failure = true, stream = true }
 
 local function add_optional(job, name, value)
   local fields = job.optional

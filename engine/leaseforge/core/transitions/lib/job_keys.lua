@@ -1,5 +1,5 @@
 -- Keeps or deletes all keys of a job.
--- uses records, settings, index
+-- uses records, settings, index, streams
 
 local function job_key_suffixes()
   return { '', ':in', ':out', ':log', ':history', ':corrupt', read_meta().steps and ':steps' }
@@ -26,6 +26,12 @@ local function delete_job_keys(ids)
   end
   if n > 0 then
     redis.call('UNLINK', unpack(keys))
+  end
+  -- A stream has its own expiry, so it is not among the suffixes.
+  if read_meta().streams then
+    for _, id in ipairs(ids) do
+      redis.call('UNLINK', stream_key(id))
+    end
   end
 end
 

@@ -67,6 +67,9 @@ local function replay(K, id, action_id, may_replay, from_step, payload, search)
   if payload then
     edit_payload(id, payload, search)
   end
+  if payload or first_step or from == 'completed' then
+    discard_stream(job)
+  end
   trace_transition('replayed:' .. from, id, job.traceparent, job.attempts)
   count('replayed')
   wake_if_claimable(K)

@@ -120,6 +120,9 @@ local function leave_running(K, job, fields, outcome, detail, payload, expires_a
     expire_job(K, job, fields)
   elseif wants_retry then
     revise_job(job, 'retrying', fields, text(due), detail, payload)
+    if detail.restarts_steps then
+      discard_stream(job)
+    end
     if outcome == 'fail' then
       count('retried')
     end

@@ -1,0 +1,1 @@
+"""The output of a job, as server-sent events."""

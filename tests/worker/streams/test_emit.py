@@ -1,0 +1,200 @@
+"""What a reader assembles is what the job returns: with a worker, in eager mode and with `run_task`."""
+
+import asyncio
+import math
+from concurrent.futures import ThreadPoolExecutor
+from datetime import date
+
+import pytest
+
+from leaseforge import AsyncSteps, BadInput, Client, Continue, Retry, Steps, Worker, current_context, task
+from leaseforge.celery import Celery
+from leaseforge.client.default import redirect_to
+from leaseforge.features.streams.buffer import StreamBuffer
+from leaseforge.features.streams.calls import Batch
+from leaseforge.testing import EagerClient, run_task
+from tests.engine.celery.support import isolated_adapter
+from tests.support.streams import assemble, outline
+
+pytestmark = pytest.mark.slow
+
+
+def say(text):
+    for letter in text:
+        current_context().emit(letter)
+    return text
+
+
+def say_or_fail(text, *, in_attempt):
+    if current_context().attempt == in_attempt:
+        say("wrong")
+        raise ConnectionError
+    return say(text)
+
+
+@task(retry_delay=0)
+def retried():
+    return say_or_fail("right", in_attempt=1)
+
+
+@task(retry_delay=0)
+def silent_retry():
+    return say_or_fail("", in_attempt=1)
+
+
+@task(retry_delay=0)
+def workflow():
+    steps = Steps()
+    text = say("<") + steps.run("one", say, "first ")
+    steps.sleep("rest", 0.001)
+    text += steps.run("two", say_or_fail, "second", in_attempt=2)
+    return text + steps.run("silent", say_or_fail, "", in_attempt=3)
+
+
+@task(retry_delay=0, isolate=True)
+def isolated():
+    return Steps().run("one", say, "first ") + Steps().run("two", say_or_fail, "second", in_attempt=1)
+
+
+@task(retry_delay=0)
+async def parallel():
+    async def write(text):
+        for letter in text:
+            current_context().emit(letter)
+            await asyncio.sleep(0)
+        return text
+
+    steps = AsyncSteps()
+    return "".join(await asyncio.gather(steps.run("a", write, "aaa"), steps.run("b", write, "bbb")))
+
+
+@task
+def pooled():
+    ctx = current_context()
+
+    def write():
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(ctx.emit, "from a pool").result()
+        return "from a pool"
+
+    text = Steps().run("write", write)
+    Steps().sleep("rest", 0.001)
+    return text
+
+
+@task
+def paged(page: int = 1):
+    say(str(page))
+    return Continue(payload={"page": page + 1}) if page < 3 else "123"
+
+
+@task
+def rephrased(prompt: str = "old"):
+    text = Steps().run(prompt, say, prompt)
+    if prompt == "old":
+        raise Retry(payload={"prompt": "new"}, after=0)
+    return text
+
+
+@pytest.fixture(params=["worker", "eager"])
+def run(request, redis_url):
+    """Runs a job to its end. Returns its events and its result."""
+
+    def run(job):
+        with Client(redis_url) as real:
+            client = EagerClient() if request.param == "eager" else real
+            ref = client.enqueue(job)
+            if client is real:
+                Worker([job.task], redis_url=redis_url).run_until_idle(skip_delays=True)
+            return list(client.stream(ref, timeout=10)), client.result(ref)
+
+    return run
+
+
+@pytest.mark.parametrize("writer", [retried, silent_retry, workflow, isolated, parallel, pooled, paged, rephrased])
+def test_the_assembled_stream_is_the_result(run, writer):
+    events, result = run(writer.job())
+
+    assert assemble(events) == result
+    assert (events[0].kind, events[-1].kind, events[-1].value) == ("start", "end", "completed")
+    assert "gap" not in outline(events)
+
+
+def test_parts_are_named_after_steps_and_continuations(run):
+    @task
+    def both(is_last: bool = False):
+        Steps().run("write", say, "x")
+        return None if is_last else Continue(payload={"is_last": True})
+
+    events, _ = run(both.job())
+
+    assert [event.part for event in events if event.kind == "value"] == ["write", "1/write"]
+
+
+def test_a_burst_arrives_whole_and_in_order(run):
+    @task
+    async def burst():
+        for number in range(20_000):
+            current_context().emit(number)
+
+    events, _ = run(burst.job())
+
+    assert outline(events) == ["start", *range(20_000), "end"]
+
+
+def test_a_celery_task_emits(redis_url):
+    with isolated_adapter(), redirect_to(redis_url), Client(redis_url) as client:
+        app = Celery("streams")
+
+        @app.task(name="answer")
+        def answer():
+            return say("celery")
+
+        job_id = answer.delay().id
+        Worker([app], redis_url=redis_url).run_until_idle()
+
+        assert assemble(client.stream(job_id, timeout=10)) == "celery"
+
+
+def test_run_task_lists_the_values_that_stay():
+    @task
+    def waits():
+        say("a")
+        Steps().run("write", say, "bc")
+        say("d")
+
+    assert run_task(waits.job()).emitted == ("b", "c", "a", "d")
+
+
+@pytest.mark.parametrize(
+    ("value", "problem"),
+    [
+        (b"bytes", "must be plain JSON"),
+        ({"on": date(2027, 1, 1)}, "must be plain JSON"),
+        ([math.nan], "must be plain JSON"),
+        ("\ud83d", "half of a character"),
+        ("é" * 32_768, "has 65,538 bytes"),
+    ],
+    ids=["bytes", "date", "nan", "surrogate", "large"],
+)
+def test_a_bad_value_raises_in_the_task(value, problem):
+    @task
+    def careful():
+        with pytest.raises(BadInput, match=problem):
+            current_context().emit(value)
+        say("k")
+
+    assert run_task(careful.job()).raise_if_failed().emitted == ("k",)
+
+
+def test_a_full_buffer_drops_its_oldest_events_but_not_their_numbers():
+    buffer = StreamBuffer(max_bytes=12)
+    buffer.add("", b"1")
+    under_way = buffer.next_batch()
+
+    for value in b"2345":
+        buffer.add("", bytes([value]))
+
+    assert buffer.next_batch() is under_way
+    buffer.confirm(under_way)
+    assert buffer.next_batch() == Batch(6, b'[["",4],["",5]]')

@@ -2,9 +2,8 @@
 
 import json
 from collections.abc import AsyncIterator
-from typing import Any
 
-from answers import answer, output
+from answers import answer
 from fastapi import FastAPI
 from fastapi.responses import JSONResponse, StreamingResponse
 
@@ -28,15 +27,11 @@ async def stop(job_id: str) -> bool:
 @app.get("/answers/{job_id}")
 async def follow(job_id: str) -> StreamingResponse:
     job = await client.job(job_id)
-    return StreamingResponse(events(job.id), media_type="text/event-stream")
+    return StreamingResponse(events(job.id), media_type="text/event-stream", headers={"X-Accel-Buffering": "no"})
 
 
 async def events(job_id: str) -> AsyncIterator[str]:
-    last_id, state = "0", ""
-    while state not in ("completed", "dead", "cancelled"):
-        state = (await client.job(job_id)).state  # first, so that the last read misses nothing
-        streams: Any = await output.xread({f"output:{job_id}": last_id}, block=250)
-        for entry_id, fields in streams[0][1] if streams else []:
-            last_id = entry_id
-            yield f"data: {json.dumps(fields)}\n\n"
-    yield f"event: end\ndata: {state}\n\n"
+    async for event in client.stream(job_id):
+        if event.kind == "end" and event.value == "completed":  # the stream may have had a gap
+            yield f"event: result\ndata: {json.dumps(await client.result(job_id))}\n\n"
+        yield f"event: {event.kind}\ndata: {json.dumps(event.value)}\n\n"

@@ -17,15 +17,14 @@ from tests.support import eventually_sync, free_port
 from tests.support.docs import ROOT, sources
 from tests.support.processes import ProcessGroup
 from tests.support.secure_redis import secure_url
-from tests.support.servers import start_server
 
 EXAMPLE = ROOT / "examples" / "assistant"
 
 
 class Assistant:
-    """The example's processes, with a Redis for jobs and one for output."""
+    """The example's processes."""
 
-    def __init__(self, folder, processes, client, redis_url, output_url):
+    def __init__(self, folder, processes, client, redis_url):
         self.folder, self.processes, self.client = folder, processes, client
         self.api_port, self.web_port = free_port(), free_port()
         self.api_url, self.web_url = (f"http://127.0.0.1:{port}" for port in (self.api_port, self.web_port))
@@ -35,7 +34,6 @@ class Assistant:
             "LEASEFORGE_LEASE_SECONDS": "4",
             "LEASEFORGE_METRICS_ADDR": "off",
             "MODEL_URL": self.api_url,
-            "OUTPUT_REDIS_URL": output_url,
             "no_proxy": "*",
         }
 
@@ -72,12 +70,13 @@ class Assistant:
         shown = ""
         with self.http.stream("GET", url) as response:
             for line in response.iter_lines():
-                if line.startswith("data: {"):
-                    entry = json.loads(line.removeprefix("data: "))
-                    shown = ("" if entry["offset"] == "0" else shown) + entry["text"]
-                    yield shown
+                if line.startswith("event: "):
+                    kind = line.removeprefix("event: ")
                 elif line.startswith("data: "):
-                    yield line.removeprefix("data: ")
+                    data = json.loads(line.removeprefix("data: "))
+                    shown = shown + data if kind == "value" else data or ""
+                    if shown:
+                        yield shown
 
     def results(self, jobs):
         return [self.client.result(job, timeout=60) for job in jobs]
@@ -87,17 +86,14 @@ class Assistant:
 def running(databases, fork_server, tmp_path_factory):
     folder = shutil.copytree(EXAMPLE, tmp_path_factory.mktemp("assistant"), dirs_exist_ok=True)
     shutil.copy(loopback_only.__file__, folder)
-    redis_url, output = databases.clean_database(), start_server(tmp_path_factory.mktemp("output"))
-    try:
-        with ProcessGroup(folder, fork_server) as processes, Client(redis_url) as client:
-            assistant = Assistant(folder, processes, client, redis_url, output.clean_database())
-            with assistant.http:
-                assistant.start_worker()
-                assistant.start_api()
-                assistant.serve("web", assistant.web_port)
-                yield assistant
-    finally:
-        output.embedded.stop()
+    redis_url = databases.clean_database()
+    with ProcessGroup(folder, fork_server) as processes, Client(redis_url) as client:
+        assistant = Assistant(folder, processes, client, redis_url)
+        with assistant.http:
+            assistant.start_worker()
+            assistant.start_api()
+            assistant.serve("web", assistant.web_port)
+            yield assistant
 
 
 @pytest.fixture
@@ -241,7 +237,7 @@ def test_kill_repeats_only_the_open_calls(assistant):
     reply, translation = assistant.results(jobs)
     assert reply == "The answer is 42."
     assert translation == document.upper()
-    assert list(page)[-2:] == list(assistant.follow(url))[-2:] == ["ON TOPIC 2", "completed"]
+    assert list(page)[-3:] == list(assistant.follow(url))[-3:] == ["ON TOPIC 2", "ON TOPIC 2", "completed"]
     assert re.findall("searching for (.*)", killed.output() + assistant.worker.output()) == ["topic 1", "topic 2"]
     calls = Counter(call["texts"][0] for call in assistant.calls("Research:") + assistant.calls("Translate:"))
     assert calls == {prompt: 2 if "topic 2" in prompt else 1 for prompt in calls}

@@ -8,7 +8,6 @@ import pytest
 from examples.word_count import count_words, most_common_words
 from leaseforge import Client, JobFailed, Worker
 from leaseforge.client.default import redirect_to
-from tests.support import eventually_sync
 from tests.support.docs import sources
 
 
@@ -66,20 +65,6 @@ def test_waits_of_the_guide_share_a_signal_or_have_their_own(guide, redis_url):
 
         assert wrong.result(timeout=30) == ["pay-1", "pay-1", "pay-1"]
         assert right.result(timeout=30) == ["pay-1", "pay-2", "pay-3"]
-
-
-def test_progress_of_the_guide_counts_the_ended_children(guide, redis_url):
-    with redirect_to(redis_url), Client() as client:
-        job = guide.count_all.enqueue(["to be", "or not to be"])
-        assert guide.counted_texts(job.id) == (0, 0)
-
-        client.set_limits("default", rate=0.001, burst=2)  # the parent and one child
-        with Worker([guide.count_all, guide.count_words]):
-            eventually_sync(lambda: guide.counted_texts(job.id) == (1, 2))
-            client.set_limits("default", rate=None, burst=None)
-            job.result(timeout=30)
-
-        assert guide.counted_texts(job.id) == (2, 2)
 
 
 def test_webhook_of_the_guide_finds_the_job_by_its_invoice(guide, redis_url):

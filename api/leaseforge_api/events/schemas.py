@@ -7,7 +7,7 @@ from msgspec import Struct
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.bulk.model import BulkAction, BulkOperation, BulkState
 from leaseforge.features.workers.model import WorkerInfo
-from leaseforge.model.jobs import Job, Members
+from leaseforge.model.jobs import Children, Job, Members
 from leaseforge_api.bulk.schemas import BulkCountsResponse, OutcomesResponse, operation_response
 from leaseforge_api.field_types import Instant, JobStatus, instant, instant_or_none
 from leaseforge_api.jobs.schemas import Error, ProgressResponse
@@ -77,6 +77,7 @@ class FollowedJobEvent(JobEvent, frozen=True):
     started_at: Instant | None
     progress: ProgressResponse | None
     members: Members | None
+    children: Children | None
     cancel_requested: bool
     cancel_after_attempt: bool
 
@@ -168,6 +169,7 @@ def followed_job_event(job: Job) -> FollowedJobEvent:
         started_at=instant_or_none(job.started_at),
         progress=ProgressResponse(job.progress.percent, job.progress.note) if job.progress else None,
         members=job.members,
+        children=job.children,
         cancel_requested=job.cancel_requested,
         cancel_after_attempt=job.cancel_after_attempt,
     )

@@ -86,9 +86,10 @@ def _is_same_parameter(own: Codec, ours: inspect.Parameter, hook: Codec, theirs:
     """A job does not store the arguments that its caller has left out, so the defaults matter."""
     if ours.kind != theirs.kind and {ours.kind, theirs.kind} & {ours.VAR_POSITIONAL, ours.VAR_KEYWORD}:
         return False
-    kind: Any = type(ours.default)
+    kind = type(ours.default)
+    is_comparable = any("__eq__" in vars(base) for base in kind.__mro__[:-1])
     with suppress(Exception):  # a class of the user may not be comparable
-        if kind is not type(theirs.default) or (kind.__eq__ is not object.__eq__ and ours.default != theirs.default):
+        if kind is not type(theirs.default) or (is_comparable and ours.default != theirs.default):
             return False
     types = own.find_type(ours.name), hook.find_type(theirs.name)
     return Any in types or types[0] == types[1]

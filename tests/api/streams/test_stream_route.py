@@ -55,6 +55,7 @@ async def test_the_creator_gets_the_values_as_they_are_and_can_resume(client, st
     assert answer.text.splitlines() == answer.text.split("\n")[:-1]
     assert answer.headers["x-accel-buffering"] == "no"
     assert parse((await client.get(path, headers=headers | {"Last-Event-ID": events[1][0]})).text) == events[2:]
+    assert parse((await client.get(path, headers=headers | {"Last-Event-ID": ""})).text) == events
     assert (await client.get(path, headers=headers | {"Last-Event-ID": "x"})).status_code == 400
 
 

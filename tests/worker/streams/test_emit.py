@@ -12,6 +12,7 @@ from leaseforge.celery import Celery
 from leaseforge.client.default import redirect_to
 from leaseforge.features.streams.buffer import StreamBuffer
 from leaseforge.features.streams.calls import Batch
+from leaseforge.features.streams.cursor import read_events
 from leaseforge.testing import EagerClient, run_task
 from tests.engine.celery.support import isolated_adapter
 from tests.support.streams import assemble, outline
@@ -140,6 +141,25 @@ def test_a_burst_arrives_whole_and_in_order(run):
     events, _ = run(burst.job())
 
     assert outline(events) == ["start", *range(20_000), "end"]
+
+
+def test_values_are_stored_before_their_step_and_the_outcome(redis_url, monkeypatch):
+    monkeypatch.setattr("leaseforge_worker.streams.writer.EVERY_S", 600)
+
+    @task
+    def checks():
+        stored = []
+        for text in ("a", "b"):
+            Steps().run(text, say, text)
+            stored.append(assemble(client.run(read_events("default", current_context().job_id))))
+        return [*stored, say("c")]
+
+    with Client(redis_url) as client:
+        job = client.enqueue(checks.job())
+        Worker([checks], redis_url=redis_url).run_until_idle()
+
+        assert client.result(job) == ["a", "ab", "c"]
+        assert assemble(client.stream(job)) == "abc"
 
 
 def test_a_celery_task_emits(redis_url):

@@ -7,10 +7,12 @@ import pytest
 
 from leaseforge import AsyncClient, BadInput, Client, JobNotFound, JobRef
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.bulk.model import BulkChange
 from leaseforge.features.streams.cursor import read_events
 from leaseforge.model.jobs import ResultCode
 from tests.faults.servers import FaultyServer
 from tests.support import eventually
+from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue, trim_call
 from tests.support.memory import fill_to
 from tests.support.steps import save, start
@@ -237,6 +239,23 @@ async def test_notifications_wake_readers_who_share_their_calls(live_queue, redi
         await asyncio.gather(*readers)
 
     assert [outline(events) for events in seen[:-1]] == [["start", *[LARGE] * 24, "end"]] * 29
+
+
+async def test_readers_follow_a_moved_job(live_queue, client, redis_url):
+    job = start(live_queue)
+    live_queue.run(emit_call(job, "a"))
+    live_queue.settle(job, Outcome.RELEASE)
+    async with AsyncClient(redis_url) as async_client:
+        in_thread, in_loop = client.stream(job.id, timeout=10), async_client.stream(job.id, timeout=10)
+        assert [await anext(in_loop), await anext(in_loop)] == list(islice(in_thread, 2))
+
+        Runner(live_queue).do("move", change=BulkChange("there"), state="ready")
+        with LiveQueue(redis_url, "there") as there:
+            moved = there.claim_one()
+            there.run(emit_call(moved, "b"))
+            there.settle(moved, Outcome.COMPLETE)
+
+        assert outline([event async for event in in_loop]) == outline(in_thread) == ["gap", "start", "b", "end"]
 
 
 def test_the_stream_of_a_deleted_job_ends_with_an_error(live_queue, client):

@@ -8,9 +8,11 @@ import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.limits import MAX_RESULT_BYTES
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_api.grpc.queue_pb2 import GetJobRequest
+from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Role, permissions_of
 from leaseforge_auth.accounts.store import Account, change_account
@@ -20,6 +22,7 @@ from tests.api.grpc.conftest import as_metadata, refusal
 from tests.api.support import claim_next, settle
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
+from tests.support.steps import start
 
 RESULT = b'{"sent":1,"password":"hunter2"}'
 
@@ -50,6 +53,18 @@ async def test_a_job_is_shown_with_what_the_caller_may_read(
     )
     assert shown.result == result
     assert shown.finished_at >= shown.created_at > 0
+
+
+async def test_client_with_a_higher_message_limit_gets_the_largest_result(address, redis_url, bearer):
+    with LiveQueue(redis_url) as queue:
+        job, result = start(queue), b'"%b"' % (b"x" * (MAX_RESULT_BYTES - 2))
+        queue.settle(job, Outcome.COMPLETE, result=result)
+
+    async with grpc.aio.insecure_channel(address, [("grpc.max_receive_message_length", 16 * 2**20)]) as channel:
+        metadata = as_metadata(bearer(Role.OPERATOR))
+        shown = await QueueServiceStub(channel).GetJob(GetJobRequest(id=job.id), metadata=metadata)
+
+    assert shown.result == result
 
 
 async def test_jobs_of_others_do_not_exist_for_a_producer(stub: Any, store: Store, bearer: Bearer) -> None:

@@ -411,7 +411,7 @@ def test_revoked_task_does_not_retry_in_another_queue(app, client, is_revoked_fi
     assert (result.state, len(list(client.jobs("")))) == ("REVOKED", 1)
 
 
-@pytest.mark.parametrize("value", ["x" * 300_000, object()], ids=["large", "not JSON"])
+@pytest.mark.parametrize("value", ["x" * 2**23, object()], ids=["large", "not JSON"])
 def test_result_that_a_parent_cannot_get_fails_the_child(app, client, value):
     export = app.task(name="export")(lambda: value)
     parent = app.task(name="parent")(lambda: Steps().call("export", export.s().job()))

@@ -20,6 +20,8 @@ local function start_page(K, id, entry)
   local completed, step = open_page(id, name, entry.page, page), read_step(id, name)
   if family then
     store_follow_ups(K, { family })
+    -- A restored parent must not start this page again.
+    steps_changed(id)
   end
   for _, child in ipairs(entry.is_cancelled and page.created or {}) do
     if redis.call('HDEL', steps_key(id), 'open:' .. child) == 1 then

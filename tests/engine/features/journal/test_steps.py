@@ -5,7 +5,7 @@ import random
 import pytest
 
 from leaseforge.core.queries.steps import list_approvals
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.follow_ups import advance_children_call, forward_follow_ups
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
 from leaseforge.core.transitions.steps import signal_job
 from leaseforge.core.transitions.worker import Outcome
@@ -15,7 +15,7 @@ from leaseforge.model.steps import StepError, StepKind
 from leaseforge.store.async_store import Store
 from tests.engine.features.journal.copies import Backup, copy_all
 from tests.support.live_queue import LiveQueue
-from tests.support.steps import child_of, finish_part, load, save, start, start_children, steps_of, suspend
+from tests.support.steps import child_of, finish_part, load, save, stage, start, start_children, steps_of, suspend
 
 
 async def test_restored_jobs_have_their_steps_waits_signals_and_children(
@@ -47,6 +47,26 @@ async def test_restored_jobs_have_their_steps_waits_signals_and_children(
     suspend(live_queue, claimed[running.id], StepKind.SIGNAL, "early")
     assert {job.id for job in live_queue.claim(9)} == {parent.id, running.id}
     assert [child.result for child in steps_of(live_queue, parent.id)["map"].children] == [b"1", b"2"]
+
+
+async def test_large_map_that_is_restored_between_two_pages_repeats_no_completed_child(journal_dsn, store, live_queue):
+    parent, document = start(live_queue), b"1" * 2**23
+    save(live_queue, parent, "load", document)
+    live_queue.settle(parent, Outcome.SUSPEND, wait=stage(live_queue, parent, live_queue, 101))
+    await copy_all(store, journal_dsn)
+    live_queue.run(advance_children_call(live_queue.name))
+    await copy_all(store, journal_dsn)
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, result=b"1")
+    await copy_all(store, journal_dsn)
+    live_queue.raw.flushdb()
+
+    await reconcile(store, journal_dsn)
+    live_queue.run(forward_follow_ups(live_queue.name))
+
+    for child in live_queue.claim(200):
+        live_queue.settle(child, Outcome.COMPLETE, result=b"2")
+    loaded, mapped = load(live_queue, live_queue.claim_one()).steps.values()
+    assert (loaded.value, [child.result for child in mapped.children]) == (document, [b"1", *[b"2"] * 100])
 
 
 async def test_a_parent_gets_the_outcomes_of_children_that_were_copied_after_it(

@@ -103,11 +103,10 @@ async def test_invalid_json_is_refused_by_every_route(
 async def test_a_body_too_large_is_refused_by_every_route_announced_or_in_chunks(
     route: Route, client: Client, admin: dict[str, str], kept: str
 ) -> None:
-    limit = (
-        MAX_BULK_BODY_BYTES
-        if route.template.startswith(("/api/jobs/bulk", "/api/jobs/import", "/api/batches"))
-        else MIB + 65_536
-    )
+    if route.template.startswith(("/api/jobs/bulk", "/api/jobs/import", "/api/batches")):
+        limit = MAX_BULK_BODY_BYTES
+    else:
+        limit = (8 if route.template.endswith("/signals") else 1) * MIB + 65_536
     path = route.path.replace(MISSING_ID, kept).replace("nowhere", "mail")
 
     async def chunks() -> AsyncIterator[bytes]:

@@ -97,13 +97,11 @@ def test_a_task_imported_into_two_modules_is_one_task(write: Write, tmp_path: Pa
     assert load_tasks(["author_one", "author_both"], folder=tmp_path).names() == ("b.two", "send")
 
 
-def test_a_type_that_only_type_checkers_import_gets_a_warning(write: Write, tmp_path: Path) -> None:
+def test_a_type_that_only_type_checkers_import_stops_the_start(write: Write, tmp_path: Path) -> None:
     write("author_typed.py", "from leaseforge import task\n@task\ndef send(id: 'UUID'): ...\n")
 
-    with pytest.warns(UserWarning, match="task 'send'.*`id`: name 'UUID' is not defined") as caught:
-        assert load_tasks(["author_typed"], folder=tmp_path).names() == ("send",)
-
-    assert [(warning.filename, warning.lineno) for warning in caught] == [(str(tmp_path / "author_typed.py"), 2)]
+    with pytest.raises(LoadError, match=r"task 'send'.*`id`: name 'UUID' is not defined.*`lazy import`"):
+        load_tasks(["author_typed"], folder=tmp_path)
 
 
 IN_CLASSES = """

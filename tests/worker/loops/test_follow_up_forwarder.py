@@ -158,7 +158,7 @@ def test_a_target_whose_script_fails_keeps_its_follow_ups_in_the_outbox() -> Non
     plan = forward_follow_ups("a")
     next(plan)
     entry = OutboxEntry("parent", "b", ("id", "next", b"", 0, 0, b""), None)
-    plan.send((1, [entry], 0))
+    plan.send((1, [entry], 0, 0))
 
     with pytest.raises(StopIteration) as ended:
         plan.throw(ScriptFault("wrong type"))

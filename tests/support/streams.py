@@ -22,7 +22,7 @@ def assemble(events: Iterable[StreamEvent]) -> str:
     for event in events:
         if event.kind == "gap":
             parts.clear()
-        elif event.kind == "start":
+        elif event.kind == "start" and event.part in parts:
             parts[event.part] = ""
         elif event.kind == "value":
             parts[event.part] = parts.get(event.part, "") + event.value

@@ -1,6 +1,7 @@
 """The values that a job emits, and the events in which readers get them."""
 
 import json
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -26,6 +27,19 @@ class StreamEvent:
     """The name of the step that emits, or "" outside steps. After the n-th `Continue` it begins with `n/`."""
     value: Any = None
     """The emitted value. For `end`, the job's state: completed, dead or cancelled."""
+
+
+def assemble_parts(events: Iterable[StreamEvent]) -> dict[str, list[Any]]:
+    """Returns the values that still hold, by part. A part has the place of its first value, also after a retry."""
+    parts: dict[str, list[Any]] = {}
+    for event in events:
+        if event.kind == "value":
+            parts.setdefault(event.part, []).append(event.value)
+        elif event.kind == "start" and event.part in parts:
+            parts[event.part] = []
+        elif event.kind == "gap":
+            parts.clear()
+    return {part: values for part, values in parts.items() if values}
 
 
 def encode_value(value: object) -> bytes:

@@ -1,12 +1,13 @@
 """The stream of a job that runs without Redis."""
 
 import math
+from itertools import chain
 
 from leaseforge.features.streams.buffer import StreamBuffer
 from leaseforge.features.streams.calls import BEGINNING, Entry, Position, StreamPage
 from leaseforge.features.streams.cursor import StreamCursor
 from leaseforge.model.jobs import JobState
-from leaseforge.model.streams import StreamEvent
+from leaseforge.model.streams import StreamEvent, assemble_parts
 from leaseforge_worker.jobs.job import ClaimedJob
 
 
@@ -31,11 +32,10 @@ class MemoryStream:
 
     def collect(self, job: ClaimedJob) -> None:
         """Call it after an attempt. Does what write_stream.lua does."""
-        while job.stream is not None and (batch := job.stream.next_batch()):
+        for batch in job.stream.next_batches() if job.stream else ():
             last = Position(job.claim.fence, batch.last)
             self._entries.append(Entry(last, self._last, self.continuations, batch.events))
             self._last = last
-            job.stream.confirm(batch)
 
     def discard(self) -> None:
         """Does what lib/streams.lua does when a retry has a new payload."""
@@ -49,11 +49,5 @@ class MemoryStream:
         return cursor.advance(StreamPage(state.value, self._last, 0, "", has_more=False, entries=entries))
 
     def list_values(self) -> tuple[object, ...]:
-        """Returns the values that no `start` has discarded, in their order."""
-        kept: list[StreamEvent] = []
-        for event in self.read(JobState.RUNNING):
-            if event.kind == "value":
-                kept.append(event)
-            else:
-                kept = [other for other in kept if other.part != event.part]
-        return tuple(event.value for event in kept)
+        """Returns the values that no `start` has discarded, part by part."""
+        return tuple(chain.from_iterable(assemble_parts(self.read(JobState.RUNNING)).values()))

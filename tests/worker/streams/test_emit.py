@@ -2,16 +2,18 @@
 
 import asyncio
 import math
+import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
 from datetime import date
 
 import pytest
 
-from leaseforge import AsyncSteps, BadInput, Client, Continue, Retry, Steps, Worker, current_context, task
+from leaseforge import AsyncSteps, BadInput, Client, Continue, Retry, StepFailed, Steps, Worker, current_context, task
 from leaseforge.celery import Celery
 from leaseforge.client.default import redirect_to
 from leaseforge.features.streams.buffer import StreamBuffer
-from leaseforge.features.streams.calls import Batch
+from leaseforge.features.streams.calls import Batch, write_stream_call
 from leaseforge.features.streams.cursor import read_events
 from leaseforge.testing import EagerClient, run_task
 from tests.engine.celery.support import isolated_adapter
@@ -84,6 +86,44 @@ def pooled():
 
 
 @task
+def signed():
+    steps = Steps()
+    text = steps.run("one", say, "first ")
+    steps.sleep("rest", 0.001)
+    return text + steps.run("two", say, "second ") + say("regards")
+
+
+@task(max_attempts=1, isolate=True)
+def fallback():
+    try:
+        return Steps().run("large", say_or_fail, "large", in_attempt=1)
+    except StepFailed:
+        return Steps().run("small", say, "small")
+
+
+@task
+async def impatient():
+    def slow():
+        say("wrong")
+        loop.call_soon_threadsafe(limit.reschedule, 0)
+        replaced.wait(10)
+        say("late")
+        finished.set()
+
+    def fast():
+        replaced.set()
+        finished.wait(10)
+        return say("fast")
+
+    steps, loop, replaced, finished = AsyncSteps(), asyncio.get_running_loop(), threading.Event(), threading.Event()
+    try:
+        async with asyncio.timeout(None) as limit:
+            return await steps.run("slow", slow)
+    except TimeoutError:
+        return await steps.run("fast", fast)
+
+
+@task
 def paged(page: int = 1):
     say(str(page))
     return Continue(payload={"page": page + 1}) if page < 3 else "123"
@@ -112,7 +152,10 @@ def run(request, redis_url):
     return run
 
 
-@pytest.mark.parametrize("writer", [retried, silent_retry, workflow, isolated, parallel, pooled, paged, rephrased])
+@pytest.mark.parametrize(
+    "writer",
+    [retried, silent_retry, workflow, isolated, parallel, pooled, signed, fallback, impatient, paged, rephrased],
+)
 def test_the_assembled_stream_is_the_result(run, writer):
     events, result = run(writer.job())
 
@@ -132,7 +175,53 @@ def test_parts_are_named_after_steps_and_continuations(run):
     assert [event.part for event in events if event.kind == "value"] == ["write", "1/write"]
 
 
-def test_a_burst_arrives_whole_and_in_order(run):
+def test_a_failed_step_starts_no_stream(run):
+    @task(max_attempts=1)
+    def divides():
+        with pytest.raises(StepFailed):
+            Steps().run("divide", lambda: 1 / 0)
+
+    assert outline(run(divides.job())[0]) == ["end"]
+
+
+def test_among_steps_a_thread_needs_the_context_variables_to_emit(run):
+    @task
+    def threaded():
+        ctx, errors = current_context(), []
+
+        def emit(value):
+            try:
+                ctx.emit(value)
+            except RuntimeError as error:
+                errors.append(str(error))
+
+        def emit_in_thread(value, *, has_variables=False):
+            thread = threading.Thread(target=emit, args=[value], context=copy_context() if has_variables else None)
+            thread.start()
+            thread.join()
+
+        steps = Steps()  # as for each `async def` task of Django
+        emit_in_thread("no steps")
+        steps.run("unknown", emit_in_thread, "refused")
+        steps.run("known", emit_in_thread, "in a step", has_variables=True)
+        return errors
+
+    events, [error] = run(threaded.job())
+
+    assert "context=contextvars.copy_context()" in error
+    values = [(event.part, event.value) for event in events if event.kind == "value"]
+    assert values == [("", "no steps"), ("known", "in a step")]
+
+
+def test_a_burst_arrives_whole_and_in_order_and_needs_one_round_trip(run, monkeypatch):
+    calls = []
+
+    def count_call(queue, batches):
+        calls.append(tuple(batch.last for _, _, batch in batches))
+        return write_stream_call(queue, batches)
+
+    monkeypatch.setattr("leaseforge_worker.streams.writer.write_stream_call", count_call)
+
     @task
     async def burst():
         for number in range(20_000):
@@ -141,6 +230,7 @@ def test_a_burst_arrives_whole_and_in_order(run):
     events, _ = run(burst.job())
 
     assert outline(events) == ["start", *range(20_000), "end"]
+    assert len(set(calls)) <= 1
 
 
 def test_values_are_stored_before_their_step_and_the_outcome(redis_url, monkeypatch):
@@ -176,14 +266,15 @@ def test_a_celery_task_emits(redis_url):
         assert assemble(client.stream(job_id, timeout=10)) == "celery"
 
 
-def test_run_task_lists_the_values_that_stay():
+def test_run_task_lists_the_values_as_a_reader_assembles_them():
     @task
     def waits():
         say("a")
         Steps().run("write", say, "bc")
-        say("d")
+        Steps().sleep("rest", 1)
+        Steps().run("sign", say, "d")
 
-    assert run_task(waits.job()).emitted == ("b", "c", "a", "d")
+    assert run_task(waits.job()).emitted == ("a", "b", "c", "d")
 
 
 @pytest.mark.parametrize(
@@ -210,11 +301,11 @@ def test_a_bad_value_raises_in_the_task(value, problem):
 def test_a_full_buffer_drops_its_oldest_events_but_not_their_numbers():
     buffer = StreamBuffer(max_bytes=12)
     buffer.add("", b"1")
-    under_way = buffer.next_batch()
+    [under_way] = buffer.next_batches()
 
     for value in b"2345":
         buffer.add("", bytes([value]))
 
-    assert buffer.next_batch() is under_way
+    assert buffer.next_batches() == [under_way]
     buffer.confirm(under_way)
-    assert buffer.next_batch() == Batch(6, b'[["",4],["",5]]')
+    assert buffer.next_batches() == [Batch(6, b'[["",4],["",5]]')]

@@ -1,7 +1,7 @@
 """Writes the values that running jobs emit."""
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextvars import copy_context
 from typing import NamedTuple
 
@@ -55,17 +55,7 @@ class StreamWriter:
     async def flush(self, queue: str, jobs: Iterable[ClaimedJob]) -> None:
         """Writes all that these jobs have emitted so far. Raises StoreError."""
         goals = {job: (job.stream, job.stream.added) for job in jobs if job.stream is not None}
-        while True:
-            writes: list[_Write] = []
-            size = 0
-            for job, (buffer, goal) in goals.items():
-                if buffer.confirmed < goal and (batch := buffer.next_batch()):
-                    size += len(batch.events)
-                    if size > _CALL_BYTES or len(writes) == CHUNK:
-                        break
-                    writes.append(_Write(job, buffer, batch))
-            if not writes:
-                return
+        while writes := _choose_writes(goals):
             await self._write(queue, writes)
 
     def close(self) -> None:
@@ -104,3 +94,16 @@ class StreamWriter:
                 write.buffer.clear()
             else:
                 write.buffer.confirm(write.batch)
+
+
+def _choose_writes(goals: Mapping[ClaimedJob, tuple[StreamBuffer, int]]) -> list[_Write]:
+    """Fills one call from the buffers that have not reached their number of events."""
+    writes: list[_Write] = []
+    size = 0
+    for job, (buffer, goal) in goals.items():
+        for batch in buffer.next_batches() if buffer.confirmed < goal else ():
+            size += len(batch.events)
+            if size > _CALL_BYTES or len(writes) == CHUNK:
+                return writes
+            writes.append(_Write(job, buffer, batch))
+    return writes

@@ -27,7 +27,7 @@ class StreamBuffer:
         self._events: deque[bytes] = deque()
         self._bytes = 0
         self._started: set[str] = set()
-        self._under_way: Batch | None = None
+        self._under_way: deque[Batch] = deque()
 
     @property
     def has_unsent(self) -> bool:
@@ -35,37 +35,42 @@ class StreamBuffer:
         return self.confirmed < self.added
 
     def add(self, step: str, value: bytes | None) -> None:
-        """Starts the part of a step, unless this attempt has, and adds a value to it."""
+        """Adds a value to the part of a step, which starts with its first one. With None, the part starts again."""
         with self._lock:
-            if step not in self._started:
+            if value is None or step not in self._started:
                 self._started.add(step)
                 self._append(encode_event(step))
             if value is not None:
                 self._append(encode_event(step, value))
 
-    def next_batch(self) -> Batch | None:
-        """The batch to send now, or None."""
+    def next_batches(self) -> list[Batch]:
+        """Returns the batches to send now, in their order."""
         with self._lock:
-            if self._under_way is None and self._events:
-                events = [self._events.popleft()]
-                size = len(events[0])
-                while self._events and size + len(self._events[0]) <= _BATCH_BYTES:
-                    events.append(self._events.popleft())
-                    size += len(events[-1])
-                self._bytes -= size
-                self._under_way = Batch(self.added - len(self._events), b"[%b]" % b",".join(events))
-            return self._under_way
+            if not self._under_way:
+                while self._events:
+                    self._under_way.append(self._take_batch())
+            return list(self._under_way)
 
     def confirm(self, batch: Batch) -> None:
         """Notes that Redis has answered a batch. Several callers may have sent it."""
-        if batch is self._under_way:
-            self.confirmed, self._under_way = batch.last, None
+        if self._under_way and batch is self._under_way[0]:
+            self.confirmed = self._under_way.popleft().last
 
     def clear(self) -> None:
         """Drops all unsent events."""
         with self._lock:
             self._events.clear()
-            self._bytes, self.confirmed, self._under_way = 0, self.added, None
+            self._under_way.clear()
+            self._bytes, self.confirmed = 0, self.added
+
+    def _take_batch(self) -> Batch:
+        events = [self._events.popleft()]
+        size = len(events[0])
+        while self._events and size + len(self._events[0]) <= _BATCH_BYTES:
+            events.append(self._events.popleft())
+            size += len(events[-1])
+        self._bytes -= size
+        return Batch(self.added - len(self._events), b"[%b]" % b",".join(events))
 
     def _append(self, event: bytes) -> None:
         self._events.append(event)

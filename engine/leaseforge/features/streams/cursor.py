@@ -34,7 +34,7 @@ class StreamCursor:
         events = [event for entry in page.entries for event in self._read_entry(entry)]
         if page.has_more:
             return events
-        is_discarded = page.last == BEGINNING != self.position
+        is_discarded = page.last.fence < self.position.fence
         if is_discarded or page.last > self.position:
             events.append(self._skip_to(page.last))
         if page.state in ENDED:

@@ -71,6 +71,14 @@ def test_a_reader_continues_behind_any_event(live_queue, read):
         assert read(first.id, after=event.id) == (events[number:] or events[-1:])
 
 
+def test_an_id_from_a_later_job_gives_a_gap(live_queue, read):
+    job = start(live_queue)
+    live_queue.run(emit_call(job, "a"))
+    live_queue.settle(job, Outcome.COMPLETE)
+
+    assert outline(read(job.id, after=f"{job.fence + 1}-1")) == ["gap", "end"]
+
+
 def test_waiting_ends_with_a_clear_error(live_queue, read):
     job_id = live_queue.add()
 

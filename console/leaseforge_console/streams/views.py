@@ -8,17 +8,17 @@ from leaseforge.common.text import truncate
 from leaseforge.features.streams.cursor import read_events
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.steps import Step, StepKind, StepState
-from leaseforge.model.streams import StreamEvent, name_part
+from leaseforge.model.streams import StreamEvent, assemble_parts, name_part
 from leaseforge.store.async_store import Store
 from leaseforge_control.jobs.offload import run_sized
-from leaseforge_control.masking import masked_string
+from leaseforge_control.masking import ANY_MASK, masked_string
 
 SHOWN_BYTES = 64 * 1024
 
-_FIRST_WORD = re.compile(r"[!-~]*+(?: \d{4,6}+)*+")
-"""A word of ASCII, with the further groups of a card number."""
-_LAST_WORD = re.compile(r"(?:\d*+(?: \d{4,6}+)++|[!-~]*+)")
-"""The same in reversed text."""
+_FIRST_LINE = re.compile(r".{0,4096}+[!-~]*+")
+"""The name in front of a secret may be missing too, and then nothing in its line is recognised."""
+_LAST_WORD = re.compile(r"\d*+(?: \d{4,6}+)++|[^\s\u2e80-\U0010ffff]*+")
+"""In reversed text: the groups of a card number, or a word. East Asian text has no spaces, and counts as none."""
 _KEY_BODY = re.compile(r"(?:\s*+[A-Za-z0-9+/=]{40,}+)++(?:\s++\S++(?=\s++-----END))?")
 """The lines of a private key that has lost its heading."""
 
@@ -51,17 +51,9 @@ async def load_output(store: Store, job: Job, steps: Sequence[Step]) -> Output |
 
 def build_output(job: Job, events: Sequence[StreamEvent], done_steps: Collection[str]) -> Output | None:
     """Masks the whole text of each part, and keeps the last 64 KiB of all parts."""
-    values: dict[str, list[object]] = {}
-    started: set[str] = set()
-    is_cut = False
-    for event in events:
-        if event.kind == "gap":
-            values, started, is_cut = {}, set(), True
-        elif event.kind == "start":
-            values.pop(event.part, None)
-            started.add(event.part)
-        elif event.kind == "value":
-            values.setdefault(event.part, []).append(event.value)
+    after_gap = max((number for number, event in enumerate(events, 1) if event.kind == "gap"), default=0)
+    started = {event.part for event in events[after_gap:] if event.kind == "start"}
+    values, is_cut = assemble_parts(events), after_gap > 0
     parts: list[OutputPart] = []
     room, prefix = SHOWN_BYTES, name_part("", job.parts)
     for name in reversed(values):
@@ -78,13 +70,14 @@ def build_output(job: Job, events: Sequence[StreamEvent], done_steps: Collection
 
 
 def _mask(text: str, *, has_start: bool, has_end: bool) -> str:
-    """Leaves out a word that may be incomplete, because a piece of a secret is not recognised."""
-    if not has_end:
-        text = text[: len(text) - _match_end(_LAST_WORD, text[::-1])]
+    """Leaves out what may be a piece of a secret, because that is not recognised. A cut before masking makes pieces."""
     text = masked_string(text)
+    if not has_end:
+        unmasked_end = ANY_MASK.split(text)[-1]
+        text = text[: len(text) - _match_end(_LAST_WORD, unmasked_end[::-1])]
     if not has_start:
         text = text.lstrip()
-        text = text[_match_end(_FIRST_WORD, text) :]
+        text = text[_match_end(_FIRST_LINE, text) :]
         text = text[_match_end(_KEY_BODY, text) :].lstrip()
     return text
 

@@ -47,7 +47,14 @@ async def test_a_user_who_may_not_read_payloads_sees_no_output(viewer, store):
 
 
 @pytest.mark.parametrize(
-    "secret", ["sk-proj-4eC39HqLyjWDarjtT1zdp7dc", "postgres://ada:hunter2@db", "4242 4242 4242 4242", KEY]
+    "secret",
+    [
+        "sk-proj-4eC39HqLyjWDarjtT1zdp7dc",
+        "postgres://ada:huntär2@db",
+        "4242 4242 4242 4242.",
+        "4242-" * 3 + "4242 ",
+        KEY,
+    ],
 )
 async def test_no_piece_of_a_secret_shows_while_it_arrives(running_job, secret):
     pieces = ["4eC3", "hunt", "4242", "MIIE"]
@@ -61,10 +68,12 @@ async def test_no_piece_of_a_secret_shows_while_it_arrives(running_job, secret):
 @pytest.mark.parametrize(
     ("rest", "shown"),
     [
-        ("C39HqLyjWDarjtT1zdp7dc and more ", "and more "),
-        ("42 4242 4242 4242 and more ", "and more "),
+        ("C39HqLyjWDarjtT1zdp7dc\nand more ", "and more "),
+        ("42 4242 4242 4242\nand more ", "and more "),
+        ('word": "correct horse battery",\nand more ', "and more "),
+        ("kie: theme=dark; id=hunter2\nand more ", "and more "),
         (KEY[40:] + "dGhlIGVuZA==\n-----END PRIVATE KEY----- ", "-----END PRIVATE KEY----- "),
-        ("你好，世界", "你好，世界"),  # noqa: RUF001
+        pytest.param("好" * 4_100, "好" * 4, id="long line"),
     ],
 )
 async def test_the_rest_of_a_secret_does_not_show_after_a_gap(running_job, rest, shown):
@@ -82,3 +91,12 @@ async def test_the_page_has_the_end_of_the_latest_attempt(running_job):
     long, done = output.parts
     assert (output.is_cut, done.text, done.is_open, long.is_open) == (True, "right", False, True)
     assert len(long.text.encode()) == SHOWN_BYTES - len("right")
+
+
+async def test_a_part_keeps_its_place_when_it_starts_again(running_job):
+    def part(name, *values):
+        return StreamEvent("", "start", name), *(StreamEvent("", "value", name, value) for value in values)
+
+    events = [*part("", "Hello "), *part("one", "1 "), *part("failed", "x "), *part("failed"), *part("", "Hello ")]
+
+    assert [part.text for part in build_output(running_job, events, ()).parts] == ["Hello ", "1 "]

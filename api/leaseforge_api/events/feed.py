@@ -158,10 +158,16 @@ class EventFeed:
 
 # Valid in JSON and in events, but many clients treat them as line ends.
 _LINE_ENDS = {"\x85": "\\u0085", "\u2028": "\\u2028", "\u2029": "\\u2029"}
-_TO_ESCAPES = str.maketrans(_LINE_ENDS)
+
+
+def escape_line_ends(text: bytes) -> bytes:
+    """Escapes the characters of JSON strings at which a client could split an event."""
+    if not text.isascii():
+        for line_end, escape in _LINE_ENDS.items():
+            text = text.replace(line_end.encode(), escape.encode())
+    return text
 
 
 def event_text(name: str, value: Any) -> bytes:
     """One server-sent event. Its data is JSON on one line."""
-    data = msgspec.json.encode(value).decode().translate(_TO_ESCAPES)
-    return f"event: {name}\ndata: {data}\n\n".encode()
+    return b"event: %b\ndata: %b\n\n" % (name.encode(), escape_line_ends(msgspec.json.encode(value)))

@@ -7,6 +7,7 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any
 
+import msgspec
 from litestar import Request, Router, get
 from litestar.di import NamedDependency
 from litestar.params import FromPath
@@ -20,7 +21,7 @@ from leaseforge.model.errors import JobNotFound, LeaseforgeError
 from leaseforge.model.jobs import JobRef
 from leaseforge.model.streams import StreamEvent
 from leaseforge_api.dependencies import IdentityDep, StoreDep
-from leaseforge_api.events.feed import event_text
+from leaseforge_api.events.feed import escape_line_ends, event_text
 from leaseforge_api.events.routes import LastEventId
 from leaseforge_api.events.schemas import GoneEvent, TroubleEvent
 from leaseforge_api.events.stream import HEARTBEAT_S, RETRY_MS, TokenValidity, bearer_of
@@ -35,6 +36,7 @@ from leaseforge_control.live.reservation import Reservation
 
 _CHECK_S = 1.0
 """Time between two checks of the server and the token, and between two tries while Redis is unavailable."""
+_encode = msgspec.json.Encoder().encode
 
 
 @get(
@@ -59,7 +61,10 @@ async def stream(
     cursor = StreamCursor(last_event_id or None, "Last-Event-ID")
     job = check_readable(identity, await store.run(get_job_summary(job_id)))
     if not is_creator(identity, job):
-        raise NotPermitted("the account that enqueued the job, because its output is not masked")
+        raise NotPermitted(
+            "the job's creator, because its output is not masked. Enqueue the job with this account, or name the "
+            "account in the option `created_by` in Python. The console shows masked output"
+        )
     if not may_read_payload(identity, job):
         raise NotPermitted(Permission.JOBS_READ_OWN)
     feeds: StreamFeeds = request.app.state.stream_feeds
@@ -107,7 +112,7 @@ async def _read_chunks(job_id: str, follow: Callable[[], AsyncGenerator[list[Str
             async with aclosing(follow()) as reads:
                 async for events in reads:
                     has_error = False
-                    yield b"".join(map(_format_event, events))
+                    yield _format_events(events)
         except JobNotFound, NotPermitted:  # or moved to a queue that the caller may not see
             yield event_text("gone", GoneEvent("job", job_id))
             return
@@ -119,8 +124,13 @@ async def _read_chunks(job_id: str, follow: Callable[[], AsyncGenerator[list[Str
             return
 
 
-def _format_event(event: StreamEvent) -> bytes:
-    return b"id: %b\n%b" % (event.id.encode(), event_text(event.kind, {"part": event.part, "value": event.value}))
+def _format_events(events: list[StreamEvent]) -> bytes:
+    """Like `event_text` with ids, but in one pass, because a server sends many thousand values a second."""
+    texts = []
+    for event in events:
+        data = _encode({"part": event.part, "value": event.value})
+        texts.append(b"id: %b\nevent: %b\ndata: %b\n\n" % (event.id.encode(), event.kind.encode(), data))
+    return escape_line_ends(b"".join(texts))
 
 
 streams_router = Router("/", route_handlers=[stream], tags=["jobs"])

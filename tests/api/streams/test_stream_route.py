@@ -6,6 +6,9 @@ import re
 
 import pytest
 
+from leaseforge import named_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.job_actions import delete_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import StoreUnavailable
@@ -69,6 +72,20 @@ async def test_other_accounts_are_refused(client, bearer, job):
         (Role.PRODUCER, "nonsense", 404),
     ):
         assert (await client.get(f"/api/jobs/{job_id}/stream", headers=bearer(role))).status_code == status, role
+
+
+async def test_a_job_from_python_is_for_the_account_that_it_names(client, store, bearer):
+    headers = bearer(Role.ADMIN)
+    own = await client.post("/api/jobs", json={"type": "a", "queue": "other"}, headers=headers)
+    account = (await store.run(get_job(own.json()["id"]))).created_by
+    nobodys, named = await store.run(enqueue_jobs([named_job("a", {}), named_job("a", {}, created_by=account)]))
+    for _ in range(2):
+        await settle(store, await claim_next(store, "default"), Outcome.COMPLETE)
+
+    refusal = await client.get(f"/api/jobs/{nobodys.id}/stream", headers=headers)
+
+    assert (refusal.status_code, "`created_by`" in refusal.json()["detail"]) == (403, True)
+    assert "event: end" in (await client.get(f"/api/jobs/{named.id}/stream", headers=headers)).text
 
 
 async def test_only_the_servers_limit_counts_and_a_closed_stream_frees_its_place(running, bearer, job, monkeypatch):

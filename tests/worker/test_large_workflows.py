@@ -78,3 +78,29 @@ def test_step_with_too_large_a_result_does_not_run_again_in_a_retry(redis_url):
 
         assert (client.job(job).reason, runs) == ("bad_step", [1])
         assert "from_step" in client.job(job).error.message
+
+
+@pytest.mark.parametrize("is_in_step", [False, True])
+def test_argument_over_the_limit_makes_the_parent_dead_at_once(redis_url, is_in_step):
+    runs = []
+
+    @task
+    def count(text: str) -> int:
+        return len(text)
+
+    def transcribe() -> str:
+        runs.append(1)
+        return "x" * 2**20
+
+    @task
+    def parent() -> None:
+        if is_in_step:
+            Steps().run("transcribe", lambda: count.enqueue(transcribe()))
+        else:
+            Steps().call("count", count.job(transcribe()))
+
+    with Client(redis_url) as client, Worker([parent], redis_url=redis_url) as worker:
+        job = client.enqueue(parent.job())
+        worker.run_until_idle(skip_delays=True)
+
+        assert (client.job(job).state, client.job(job).error.kind, runs) == ("dead", "PayloadTooLarge", [1])

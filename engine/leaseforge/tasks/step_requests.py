@@ -29,6 +29,7 @@ class RetryChildren(msgspec.Struct, frozen=True, tag=True):
 
     children: tuple[Child, ...]
     replaced: tuple[Child, ...] = ()
+    has_pages: bool = False
 
 
 class CheckRoom(msgspec.Struct, frozen=True, tag=True):

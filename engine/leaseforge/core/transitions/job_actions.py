@@ -34,7 +34,7 @@ from leaseforge.model.steps import StepNotFound, step_selector
 from leaseforge.model.validation import check_action_id, check_replay
 from leaseforge.observability import tracing
 from leaseforge.store.call import Arg, Call, Plan, replicated, script_call
-lazy from leaseforge.core.transitions.follow_ups import forward_follow_ups  # it cancels children with this module
+lazy from leaseforge.core.transitions import follow_ups  # it cancels children with this module
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +54,8 @@ class DeleteOptions:
 
 
 RESTORABLE = DeleteOptions()
+CANCELLING = "cancelling"
+"""A script has not deleted a job, because it has pages of children to cancel first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,6 +261,9 @@ def act_on_job(
     for job in (yield from find_jobs_by_id(job_id, queue, content=False, with_deleted=with_deleted)):
         started_ns = time.time_ns()
         result = yield from replicated(act(job.queue, job_id))
+        while result.state == CANCELLING:
+            yield from follow_ups.advance_children_call(job.queue, job_id)
+            result = yield from replicated(act(job.queue, job_id))
         tracing.record_transitions(result.transitions, since_ns=started_ns)
         if result.answer is ResultCode.CONFLICT and result.holder:
             raise UniqueKeyTaken(job_id, result.holder)
@@ -270,7 +275,7 @@ def act_on_job(
             return if_gone
         if job.hook_queue and result.state == JobState.CANCELLED and job.state is not JobState.CANCELLED:
             with suppress(StoreError):  # the queue may have no worker, which would otherwise send the hook
-                yield from forward_follow_ups(job.queue, limit=limits.CHUNK)
+                yield from follow_ups.forward_follow_ups(job.queue, limit=limits.CHUNK)
         if result.answer is not ResultCode.NOT_FOUND:
             return result.answer
     raise JobNotFound(job_id)

@@ -7,13 +7,21 @@ import pytest
 
 from leaseforge.core.queries.steps import get_step, list_steps
 from leaseforge.core.transitions import child_pages
-from leaseforge.core.transitions.children import check_children
+from leaseforge.core.transitions.children import check_children, retry_children
 from leaseforge.core.transitions.follow_ups import advance_children_call, forward_follow_ups
-from leaseforge.core.transitions.job_actions import cancel_job, promote_job, requeue_job, retry_job
+from leaseforge.core.transitions.job_actions import (
+    DeleteOptions,
+    cancel_job,
+    delete_job,
+    promote_job,
+    requeue_job,
+    retry_job,
+)
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.journal.changes import read_records, restore_jobs
 from leaseforge.model.jobs import JobState
 from leaseforge.model.steps import StepState
+from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue, replies_lost
 from tests.support.steps import load, save, stage, start, steps_of
 
@@ -143,6 +151,22 @@ def test_retry_at_once_after_a_cancel_keeps_completed_children_unless_it_names_t
         assert (step.state, step.children[0].id, step.children[0].result) == (StepState.DONE, children[0], b"7")
 
 
+@pytest.mark.parametrize("there", ["other queue"], indirect=True)
+def test_children_run_again_only_after_their_earlier_cancellations_have_arrived(live_queue, there):
+    parent, children = open_map(live_queue, there)
+    forward(live_queue)
+    live_queue.run(cancel_job(parent, action_id="op"))
+    live_queue.run(requeue_job(parent, action_id="again"))
+    earlier = load(live_queue, live_queue.claim_one()).earlier_children["map"]
+
+    def retry():
+        return live_queue.run(retry_children(live_queue.name, parent, earlier, action_id="2.w1", has_pages=True))
+
+    assert retry() is None
+    forward(live_queue)
+    assert retry() == set(children)
+
+
 def test_child_that_is_retried_while_the_parent_waits_replaces_its_failure(live_queue):
     parent, children = open_map(live_queue, live_queue)
     forward(live_queue)
@@ -206,3 +230,20 @@ def test_journal_copies_a_map_in_pages_while_children_end_and_restores_it(live_q
     forward(live_queue)
     assert len(live_queue.run(get_step(parent.id, "map")).children) == 5
     assert live_queue.run(get_step(parent.id, "b")).value == b"b" * MIB
+
+
+@pytest.mark.parametrize("is_bulk", [False, True])
+def test_erasing_a_cancelled_parent_at_once_still_cancels_all_children(live_queue, there, is_bulk):
+    parent, children = open_map(live_queue, there)
+    forward(live_queue)
+    live_queue.run(cancel_job(parent, action_id="op"))
+
+    if is_bulk:
+        runner = Runner(live_queue)
+        assert [runner.do(action, q=f"id:{parent}").counts().done for action in ("delete", "erase")] == [1, 1]
+    else:
+        live_queue.run(delete_job(parent, options=DeleteOptions(erase=True)))
+    forward(live_queue)
+
+    assert [there.state(child) for child in children] == [JobState.CANCELLED] * 5
+    assert live_queue.raw.keys(live_queue.record_key(parent, "*")) == []

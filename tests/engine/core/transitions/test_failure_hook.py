@@ -9,9 +9,11 @@ from leaseforge.core.transitions import job_actions as actions
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.journal.changes import read_records, restore_jobs
 from leaseforge.model.failure_hook import JobFailure, read_failure
 from leaseforge.model.jobs import JobError, JobState
 from leaseforge.model.validation import new_job
+from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue, replies_lost
 
 BROKEN = {"error_kind": "Broken", "error_message": "no " * 100}
@@ -172,3 +174,47 @@ def test_damaged_option_does_not_stop_the_end_of_its_job(live_queue, damaged):
     cancel(live_queue, job_id)
 
     assert (live_queue.state(job_id), live_queue.job(job_id).hook_id) == (JobState.CANCELLED, None)
+
+
+LARGE_NOTE = "x" * 600_000
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("action", ["cancel", "move"])
+def test_bulk_call_ends_after_it_has_copied_a_mebibyte_of_payloads(live_queue, action):
+    for _ in range(3):
+        live_queue.run(enqueue_job(work.job(7, LARGE_NOTE)))
+    runner = Runner(live_queue)
+    operation = runner.start(runner.collect(runner.create(action)))
+
+    runner.act(operation)
+
+    assert runner.work(operation).counts().done == 2
+    assert runner.finish(operation).counts().done == 3
+
+
+@pytest.mark.slow
+def test_claim_leaves_further_expired_jobs_to_the_next_one_after_a_mebibyte_of_hooks(live_queue):
+    ids = [live_queue.run(enqueue_job(work.using(expires=3600).job(7, LARGE_NOTE))).id for _ in range(3)]
+    for job_id in ids:
+        live_queue.raw.hset(live_queue.record_key(job_id), "expires_at", 1)
+    fresh = add(live_queue)
+
+    assert (live_queue.claim(10), live_queue.ready()) == ((), [ids[2], fresh])
+    assert live_queue.claim_one().id == fresh
+    assert all(live_queue.job(job_id).hook_id for job_id in ids)
+
+
+def test_journal_restores_the_hook_of_a_job_and_the_failure_of_a_hook(live_queue, hooks):
+    def lose_and_restore(queue, job_id):
+        records = queue.run(read_records(queue.name, [job_id]))
+        queue.run(actions.delete_job(job_id, options=actions.DeleteOptions(erase=True)))
+        queue.run(restore_jobs(queue.name, records, [0]))
+        queue.foreign += 1
+
+    job_id = add(live_queue)
+    lose_and_restore(live_queue, job_id)
+    cancel(live_queue, job_id)
+    lose_and_restore(hooks, live_queue.job(job_id).hook_id)
+
+    assert read_failure(hooks.claim_one().failure) == JobFailure(job_id, "line", JobState.CANCELLED)

@@ -48,6 +48,17 @@ local function write_todo(id, todo)
   end
 end
 
+-- Such a job must not be erased yet, because only its pages name the children.
+local function is_cancelling_children(id)
+  local is_paging = type(redis.pcall('ZSCORE', PREFIX .. 'index:paging', id)) == 'string'
+  for _, entry in ipairs(is_paging and read_todo(id) or {}) do
+    if entry.action == 'cancel' then
+      return true
+    end
+  end
+  return false
+end
+
 local function count_paging_jobs()
   return read_meta().steps and int_or_zero(ignore_damage(redis.pcall('ZCARD', PREFIX .. 'index:paging'))) or 0
 end

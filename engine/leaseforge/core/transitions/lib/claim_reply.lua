@@ -6,7 +6,7 @@ local TOKEN_FORMAT = '%d.%s'
 -- The fields of a record that a claim uses.
 local CLAIM_FIELDS = { token = true, attempts = true, type = true, created_at = true, ready_at = true, state = true,
   payload = true, seq = true, rev = true, size = true, key = true, key_limit = true, expires_at = true,
-  held_seq = true, new_turn = true, order = true, cost = true }
+  held_seq = true, new_turn = true, order = true, cost = true, on_failure = true }
 -- The fields that it only passes on to the worker.
 local OPTIONAL_FIELDS = { content_type = true, failures = true, recoveries = true, replays = true, priority = true,
   options = true, tags = true, traceparent = true, tracestate = true, root = true, scheduled_at = true,

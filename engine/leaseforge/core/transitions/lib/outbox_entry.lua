@@ -4,11 +4,15 @@
 -- The origin is the id of the parent for a follow-up, `move:<position>` for a moved job, or `reply:` or `cancel:` for a
 -- message of children.lua.
 
+-- The size of the payloads that this script has packed.
+local packed_bytes = 0
+
 -- One expression copies a large payload once. `table.concat` would copy it three times.
 local function pack_entry(strings)
   local function length(i)
     return struct.pack('>I4', #strings[i])
   end
+  packed_bytes = packed_bytes + #strings[5]
   return length(1) .. strings[1] .. length(2) .. strings[2] .. length(3) .. strings[3] .. length(4) .. strings[4]
     .. length(5) .. strings[5] .. length(6) .. strings[6] .. length(7) .. strings[7] .. length(8) .. strings[8]
 end

@@ -21,6 +21,7 @@ local function read_ready_job(selection, entry)
   elseif job.expires_at and deadline_of(job.expires_at) <= NOW then
     selection.expired = selection.expired or {}
     table.insert(selection.expired, id)
+    selection.hook_bytes = selection.hook_bytes + (job.on_failure and int_or_zero(job.size) or 0)
     selection.looks_further = true
   else
     return job

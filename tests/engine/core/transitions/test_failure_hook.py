@@ -12,9 +12,11 @@ from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.journal.changes import read_records, restore_jobs
 from leaseforge.model.failure_hook import JobFailure, read_failure
 from leaseforge.model.jobs import JobError, JobState
+from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue, replies_lost
+from tests.support.steps import suspend
 
 BROKEN = {"error_kind": "Broken", "error_message": "no " * 100}
 ERROR = JobError("Broken", "no " * 100)
@@ -155,6 +157,16 @@ def test_retry_cancels_the_waiting_hook_and_the_next_failure_enqueues_another(li
 
     assert hooks.state(first) is JobState.CANCELLED
     assert hooks.ready() == [live_queue.job(job_id).hook_id]
+
+
+def test_hook_gets_no_error_that_a_later_step_has_overcome(live_queue, hooks):
+    job_id = add(live_queue)
+    live_queue.settle(live_queue.claim_one(), Outcome.FAIL, **BROKEN)
+    suspend(live_queue, live_queue.claim_one(), StepKind.APPROVAL)
+
+    cancel(live_queue, job_id)
+
+    assert read_failure(hooks.claim_one().failure) == JobFailure(job_id, "line", JobState.CANCELLED)
 
 
 def test_job_that_is_older_than_the_hook_gets_it_from_its_worker(live_queue, hooks):

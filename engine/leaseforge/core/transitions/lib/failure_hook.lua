@@ -12,10 +12,12 @@ local function read_hook(job)
   end
 end
 
--- The history has the whole message, and also the error of a lost lease. A replay leaves older attempts there.
+-- The history has the whole message, and also the error of a lost lease. A replay leaves older attempts there,
+-- and an attempt that ends at a wait adds nothing.
 local function last_error(job)
   local last = unpack_table(ignore_damage(redis.pcall('LINDEX', record_key(job.id) .. ':history', -1)))
-  if last and last.k ~= '' and int_or_zero(last.n) > int_or_zero(job.attempts_base) then
+  local number = last and last.k ~= '' and int_or_zero(last.n)
+  if number == int_or_zero(job.attempts) and number > int_or_zero(job.attempts_base) then
     return { kind = last.k, message = last.m }
   end
   return job.error_kind and { kind = job.error_kind, message = job.error or '' }

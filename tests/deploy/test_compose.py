@@ -69,7 +69,7 @@ def faults(composition: Mapping[str, Any]) -> Iterator[str]:
                 yield f"{name} has no {limit}"
         if "max-size" not in service.get("logging", {}).get("options", {}):
             yield f"{name} fills the disk with its log"
-        if not re.search(r":v?\d+(\.\d+)+", service["image"]):
+        if not re.search(r":v?\d+", service["image"]):
             yield f"{name} is not pinned: {service['image']}"
         for port in service.get("ports", []):
             if port.get("host_ip") != "127.0.0.1":

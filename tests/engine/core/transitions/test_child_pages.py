@@ -22,7 +22,7 @@ from leaseforge.features.journal.changes import read_records, restore_jobs
 from leaseforge.model.jobs import JobState
 from leaseforge.model.steps import StepState
 from tests.support.bulk_rounds import Runner
-from tests.support.live_queue import LiveQueue, replies_lost
+from tests.support.live_queue import LiveQueue, replies_lost, trim_call
 from tests.support.steps import load, save, stage, start, steps_of
 
 pytestmark = pytest.mark.slow
@@ -247,3 +247,16 @@ def test_erasing_a_cancelled_parent_at_once_still_cancels_all_children(live_queu
 
     assert [there.state(child) for child in children] == [JobState.CANCELLED] * 5
     assert live_queue.raw.keys(live_queue.record_key(parent, "*")) == []
+
+
+def test_retention_keeps_a_cancelled_parent_until_it_has_cancelled_all_children(live_queue):
+    parent, children = open_map(live_queue, live_queue)
+    forward(live_queue)
+    live_queue.run(cancel_job(parent, action_id="op"))
+    live_queue.age("cancelled", [parent], 60_000)
+
+    assert live_queue.run(trim_call(live_queue.name, limit=1, keep=0)) == (0, False)
+    forward(live_queue)
+
+    assert [live_queue.state(child) for child in children] == [JobState.CANCELLED] * 5
+    assert live_queue.run(trim_call(live_queue.name, keep=5)) == (1, False)

@@ -1,8 +1,15 @@
 """Large maps and values on a real worker."""
 
+import asyncio
+import uuid
+
 import pytest
 
 from leaseforge import Client, PermanentFailure, Steps, Worker, task
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
+from tests.support.waiting import eventually
+from tests.worker.workers import a_worker
 
 pytestmark = pytest.mark.slow
 
@@ -61,6 +68,39 @@ def test_retry_of_a_large_map_repeats_only_the_failed_child(redis_url):
         worker.run_until_idle()
 
         assert (client.result(job, timeout=0), sorted(runs)) == (sum(range(210)), sorted([*range(210), 205]))
+
+
+@pytest.mark.parametrize("has_same_jobs", [True, False])
+def test_requeued_large_map_waits_until_its_cancellations_have_arrived(redis_url, monkeypatch, has_same_jobs):
+    async def stall(*_: object) -> None: ...
+
+    @task(queue="parts")
+    def send(note: str) -> None: ...
+
+    @task
+    def parent() -> int:
+        return len(Steps().map("send", {n: send.job("" if has_same_jobs else str(uuid.uuid4())) for n in range(201)}))
+
+    async def run_attempt() -> None:
+        async with a_worker(redis_url, parent):
+            await eventually(lambda: client.job(job).state in ("retrying", "scheduled"))
+
+    with Client(redis_url) as client:
+        job = client.enqueue(parent.job())
+        Worker([parent], redis_url=redis_url).run_until_idle()
+        client.cancel(job)
+        client.requeue(job)
+        with monkeypatch.context() as patch:
+            patch.setattr(FollowUpForwarder, "_forward", stall)
+            asyncio.run(run_attempt())
+
+        assert [attempt.error.message for attempt in client.job(job).history] == [
+            "a child job is still being cancelled"
+        ]
+        while client.run(forward_follow_ups("default", limit=200)).left:
+            pass
+        Worker([parent, send], redis_url=redis_url).run_until_idle(skip_delays=True)
+        assert client.result(job, timeout=0) == 201
 
 
 def test_step_with_too_large_a_result_does_not_run_again_in_a_retry(redis_url):

@@ -7,7 +7,7 @@ import pytest
 
 from leaseforge.core.queries.steps import get_step, list_steps
 from leaseforge.core.transitions import child_pages
-from leaseforge.core.transitions.children import check_children, retry_children
+from leaseforge.core.transitions.children import check_children
 from leaseforge.core.transitions.follow_ups import advance_children_call, forward_follow_ups
 from leaseforge.core.transitions.job_actions import (
     DeleteOptions,
@@ -149,22 +149,6 @@ def test_retry_at_once_after_a_cancel_keeps_completed_children_unless_it_names_t
         forward(live_queue)
         step = steps_of(live_queue, parent)["map"]
         assert (step.state, step.children[0].id, step.children[0].result) == (StepState.DONE, children[0], b"7")
-
-
-@pytest.mark.parametrize("there", ["other queue"], indirect=True)
-def test_children_run_again_only_after_their_earlier_cancellations_have_arrived(live_queue, there):
-    parent, children = open_map(live_queue, there)
-    forward(live_queue)
-    live_queue.run(cancel_job(parent, action_id="op"))
-    live_queue.run(requeue_job(parent, action_id="again"))
-    earlier = load(live_queue, live_queue.claim_one()).earlier_children["map"]
-
-    def retry():
-        return live_queue.run(retry_children(live_queue.name, parent, earlier, action_id="2.w1", has_pages=True))
-
-    assert retry() is None
-    forward(live_queue)
-    assert retry() == set(children)
 
 
 def test_child_that_is_retried_while_the_parent_waits_replaces_its_failure(live_queue):

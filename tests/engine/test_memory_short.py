@@ -71,8 +71,8 @@ def test_nothing_is_dropped_below_70_percent(queue):
     assert_sweeps_drop_nothing(queue)
 
 
-@pytest.mark.parametrize(("share", "removed"), [(0.55, 0), (0.65, 2)])
-def test_results_beyond_the_count_stay_only_below_60_percent(queue, share, removed):
+@pytest.mark.parametrize(("share", "removed"), [(0.45, 0), (0.55, 2)])
+def test_results_beyond_the_count_stay_only_below_50_percent(queue, share, removed):
     ids = queue.add_many(3)
     queue.exchange(0, [settlement(job, Outcome.COMPLETE, result=b"42") for job in queue.claim(3)])
     queue.age("completed", ids, 120_000)
@@ -495,6 +495,17 @@ def test_large_values_and_maps_are_refused_above_70_percent(queue):
     assert list(steps_of(queue, job.id)) == ["small"]
 
 
+@pytest.mark.parametrize(("share", "state"), [(0.75, "completed"), (0.85, "dead")])
+def test_large_workflow_can_complete_up_to_80_percent(queue, share, state):
+    job = start(queue)
+    assert save(queue, job, "large", LARGE) is ResultCode.OK
+    fill_to(queue, share)
+
+    queue.settle(job, Outcome.COMPLETE, result=LARGE)
+
+    assert queue.job(job.id).state == state
+
+
 @pytest.mark.parametrize(("share", "cause"), [(0.75, "step"), (0.55, "sweep")])
 def test_oldest_completed_job_with_a_large_value_goes_first(queue, share, cause):
     small, oldest, newer, job = (start(queue) for _ in range(4))
@@ -510,6 +521,26 @@ def test_oldest_completed_job_with_a_large_value_goes_first(queue, share, cause)
         queue.sweep()
 
     assert stored(queue, "completed") == {small.id, newer.id}
+
+
+@pytest.mark.parametrize(("is_other_open", "state"), [(True, "retrying"), (False, "dead")])
+def test_map_waits_for_the_room_of_another_without_using_an_attempt(queue, is_other_open, state):
+    @task(queue=queue.name, max_attempts=1)
+    def work() -> None:
+        Steps().map("parts", [new_job("part", queue="elsewhere") for _ in range(201)])
+
+    with Client(queue.url) as client:
+        first = client.enqueue(work.job())
+        Worker([work], redis_url=queue.url).run_until_idle()
+        last_id = queue.raw.hget(queue.key("meta"), "last_map").split()[0].decode()
+        queue.raw.hset(queue.key("meta"), "last_map", f"{last_id} {queue.now_ms() - 3_600_000}")
+        if not is_other_open:
+            client.cancel(first)
+        second = client.enqueue(work.job())
+        fill_to(queue, 0.65)
+        Worker([work], redis_url=queue.url).run_until_idle()
+
+        assert client.job(second).state == state
 
 
 def test_worker_retries_a_map_without_room_and_gives_up_a_step_without_room(queue):

@@ -115,7 +115,7 @@ def is_discarded(error: Exception) -> bool:
     """True if the new exception is a statement by itself. One that is stored may be meant for some cases only."""
     for frame, _ in walk_stack(sys._getframe(1)):
         is_constructor = frame.f_code.co_name == "__init__" and frame.f_locals.get("self") is error
-        is_ours = str(frame.f_globals.get("__name__")).startswith(("leaseforge.tasks.", "leaseforge.model."))
+        is_ours = str(frame.f_globals.get("__name__")).startswith(("leaseforge.tasks.checks", "leaseforge.model."))
         if not is_constructor and not is_ours:
             current, following = _next_operations(frame)
             return current.startswith("CALL") and following == "POP_TOP"

@@ -20,7 +20,10 @@ PAGE_SIZE = 100
 
 
 def stage_children(queue: str, job_id: str, token: str, wait: Wait, jobs: Sequence[NewJob]) -> Plan[int | ResultCode]:
-    """Stores the children of a wait and the `jobs` to create for them. Returns the number of pages, fenced or full."""
+    """Stores the children of a wait and the `jobs` to create for them.
+
+    Returns the number of pages, or another code of `check_room_call`.
+    """
     fields = yield from register_queue(queue)
     by_id = {job.id: job for job in jobs}
     pages = list(zip_longest(_split(wait.children, by_id), batched(wait.dropped, PAGE_SIZE, strict=False)))
@@ -46,7 +49,7 @@ def _split(children: Sequence[Child], jobs: Mapping[str, NewJob]) -> Iterator[Se
 
 
 def check_room_call(queue: str, job_id: str, token: str, children: int) -> Call[ResultCode]:
-    """Returns ok if Redis has room for a map of this size now, fenced or full."""
+    """Returns ok if Redis has room for a map of this size now, fenced, full, or conflict if other maps have it."""
     return stage_children_call(queue, job_id, token, 0, ceil(children / PAGE_SIZE), b"", b"")
 
 

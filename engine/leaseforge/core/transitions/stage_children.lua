@@ -10,7 +10,8 @@
 -- ARGV[4] pages  int   number of all pages
 -- ARGV[5] page   bytes msgpack map: see `open_page` in lib/suspension.lua, and the ids that it has `created`
 -- ARGV[6] jobs   bytes the packed jobs to create
--- returns ok, fenced, full (Redis has no room, and the earlier pages are removed)
+-- returns ok, fenced, full (Redis has no room, and the earlier pages are removed), conflict (the same, but other maps
+--   will free their room)
 -- flags allow-oom
 -- uses queue, room
 
@@ -19,6 +20,8 @@ local PAGE_BYTES = 120000
 local MAX_COUNTED_MAPS = 1000
 -- A map can wait for its retry, so callers get this long to read a large result before it makes room.
 local MIN_AGE_MS = 60000
+-- The room of a map is free this long after its end, at the latest.
+local FREED_AFTER_MS = 600000
 
 local function count_unstarted_pages()
   local pages, entries = 0, redis.call('ZRANGE', PREFIX .. 'index:paging', 0, MAX_COUNTED_MAPS - 1, 'REV', 'WITHSCORES')
@@ -26,6 +29,21 @@ local function count_unstarted_pages()
     pages = pages + tonumber(entries[i])
   end
   return pages
+end
+
+local function note_map(K, id)
+  redis.call('HSET', K.meta, 'last_map', id .. ' ' .. NOW_TEXT)
+end
+
+-- Returns whether the last map that got room is open, or has ended only lately.
+local function will_free_room(K)
+  local id, seen_at = string.match(read_meta().last_map or '', '^(%S+) (%d+)$')
+  local last = id and redis.pcall('HMGET', record_key(id), 'state', 'children') or {}
+  if last[1] == 'scheduled' and last[2] then
+    note_map(K, id)
+    return true
+  end
+  return id and NOW - tonumber(seen_at) < FREED_AFTER_MS
 end
 
 local function stage_children(K, A)
@@ -38,9 +56,12 @@ local function stage_children(K, A)
   remove_large_jobs(K, MIN_AGE_MS, NO_LARGE_MAP_ABOVE, reserved)
   if memory_above(NO_LARGE_MAP_ABOVE, reserved) then
     remove_staged_pages(job.id)
-    return 'full'
+    return will_free_room(K) and 'conflict' or 'full'
   elseif A.number == '0' then
     return 'ok'
+  end
+  if A.number == A.pages then
+    note_map(K, job.id)
   end
   redis.call('HSET', steps_key(job.id), 'staged' .. A.number, A.page, 'staged_jobs' .. A.number, A.jobs)
   redis.call('HSET', record_key(job.id), 'steps', job.steps or '0', 'holds', '1', 'large', '1')

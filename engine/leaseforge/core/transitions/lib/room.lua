@@ -145,9 +145,9 @@ local function trim_large_jobs(K)
 end
 
 -- Returns whether a job may store a large value, after it has made room.
-local function make_room_for_value(K, id)
+local function make_room_for_value(K, id, share)
   remove_large_jobs(K, LARGE_RECENT_MS, NO_LARGE_VALUE_ABOVE)
-  return admit_large_value(id, NO_LARGE_VALUE_ABOVE)
+  return admit_large_value(id, share)
 end
 
 -- Estimates the bytes that removing the oldest `jobs` completed jobs would free.

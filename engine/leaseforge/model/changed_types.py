@@ -146,9 +146,9 @@ class ValueDecoder:
         if type(value) in _EXACT_TYPES and not self._can_convert:
             return body, ""
         mark = self.compare(value, body, MAX_RESULT_TYPES_BYTES if is_task_result else MAX_TYPES_BYTES)
-        if cls is None and mark is _NONE and self._can_change:
-            return body, ""
         is_same = mark is _NONE and self._can_change
+        if cls is None and is_same:
+            return body, ""
         mark = copy(mark or _NONE)
         if not is_same and body.find(b"null") >= 0:
             paths = filter(self._annotation.takes_float_at, find_not_finite(value))

@@ -1,7 +1,6 @@
 """Maps with several pages of children: crashes, cancellations and copies between two pages."""
 
 from collections import Counter
-from collections.abc import Iterator
 
 import pytest
 
@@ -33,17 +32,6 @@ MIB = 1024 * 1024
 @pytest.fixture(autouse=True)
 def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(child_pages, "PAGE_SIZE", 2)
-
-
-@pytest.fixture(params=["same queue", "other queue"])
-def there(request: pytest.FixtureRequest, live_queue: LiveQueue) -> Iterator[LiveQueue]:
-    """The queue of the children."""
-    if request.param == "same queue":
-        yield live_queue
-        return
-    with LiveQueue(live_queue.url, "there") as queue:
-        yield queue
-        queue.audit()
 
 
 def open_map(queue: LiveQueue, there: LiveQueue, count: int = 5) -> tuple[str, list[str]]:

@@ -218,7 +218,7 @@ def _check_options(deadline: float, validator: Any, options: Any, value: Any, _:
 
 
 def _check_multiple(validator: Any, factor: float, value: Any, schema: Any) -> Iterator[ValidationError]:
-    """Leaves fractions to the worker: as floats, 19.99 is no multiple of 0.01."""
+    """Leaves fractions to the worker: with floats, 19.99 is not a multiple of 0.01."""
     if factor % 1 == 0:
         yield from Draft202012Validator.VALIDATORS["multipleOf"](validator, factor, value, schema)
 

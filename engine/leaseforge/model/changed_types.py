@@ -97,7 +97,7 @@ class _Mark(msgspec.Struct, omit_defaults=True):
     """The path of a NaN or an infinity, which is stored as null."""
     whole: StoredClass | None = msgspec.field(default=None, name="class")
     restored: _Mark | None = None
-    """What still changes if the value is decoded to its own class."""
+    """The changes that remain when the value is decoded to its own class."""
 
 
 def json_decoder(annotation: Any) -> Decode:
@@ -343,7 +343,7 @@ ANY_READER = ValueDecoder(MISSING)
 
 @lru_cache(256)
 def _decoder_of_class(cls: Any, create: Callable[[Any], Decode], argument: type | None = None) -> ValueDecoder | None:
-    """Returns None unless the class is a supported type. Nobody has asked for plain JSON in its fields of `Any`."""
+    """Returns None unless the class is a supported type. Its fields of `Any` count as untyped."""
     try:
         return ValueDecoder(cls if argument is None else cls[argument], create=create, is_any_untyped=True)
     except Exception:  # its annotations can be any expression

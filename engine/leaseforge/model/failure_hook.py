@@ -19,7 +19,7 @@ class FailureHook(msgspec.Struct, frozen=True, array_like=True):
 
 @dataclass(frozen=True, slots=True)
 class JobFailure:
-    """How a job has ended, for the task in its `on_failure`."""
+    """The end of a dead or cancelled job, for the task in its `on_failure`."""
 
     job_id: str
     """The id of the job. It may no longer be stored."""
@@ -28,7 +28,7 @@ class JobFailure:
     state: JobState
     """Dead or cancelled."""
     reason: str | None = None
-    """Why it is dead, such as `attempts_exhausted`, or `expired`. None if somebody has cancelled it."""
+    """The reason for its end, such as `attempts_exhausted` or `expired`. None after a request to cancel."""
     error: JobError | None = None
     """The error of its last attempt, if it had one."""
 

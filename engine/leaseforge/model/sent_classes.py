@@ -23,7 +23,7 @@ from leaseforge.model.stored_classes import MAX_PARTS, MAX_PARTS_OF_CLASS, Store
 _SMALL_BYTES = 4096
 _MANY_ITEMS = 100
 _SAMPLE_ITEMS = 10
-"""A search of all rows would cost more than their encoding. So many rows that start as plain JSON count as that."""
+"""A long list counts as plain JSON if its first items are. A full search would cost more than the encoding."""
 
 
 class _Note(msgspec.Struct):

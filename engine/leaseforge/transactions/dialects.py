@@ -1,4 +1,4 @@
-"""What differs between the databases that can hold the table."""
+"""The SQL and the error codes of each database that can hold the table."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ HAS_OTHER_OWNER = """
     SELECT NOT bool_or(tableowner = current_user)
         AND NOT EXISTS (SELECT FROM pg_default_acl WHERE pg_get_userbyid(defaclrole) = current_user)
     FROM pg_tables WHERE schemaname NOT IN ('pg_catalog', 'information_schema')"""
-"""Whether another Postgres role creates the tables. One from this role would lack their grants, and break backups."""
+"""Checks if another Postgres role owns the tables. A table of this role would lack their grants and break backups."""
 _READ_ONLY = "Enqueue in a transaction that may write"
 _WRITE_FIRST = "Write a row before you enqueue, or begin transactions in the mode IMMEDIATE"
 
@@ -21,7 +21,7 @@ class Dialect:
     """The SQL and the error codes of one database. In a statement, `{table}` is the qualified name."""
 
     find: str
-    """Returns the qualified name and whether the table exists, or no row if there is no place for it."""
+    """Returns the qualified name and whether the table exists, or no row without a usable schema."""
     create: str
     delete: str
     """The start of a statement that deletes by receipt."""

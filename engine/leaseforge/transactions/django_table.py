@@ -1,4 +1,4 @@
-"""The table in a database of Django. It is no model, so it needs no app, and no router or signal sees it."""
+"""The table in a database of Django. It is not a model, so it needs no app. Routers and signals do not see it."""
 
 from collections import defaultdict
 from collections.abc import Sequence

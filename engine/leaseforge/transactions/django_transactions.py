@@ -46,7 +46,7 @@ class Transaction:
         self.connection = connection
         self.index = PendingIndex(partial(_is_open, ref(self)))
         self.needs_capture = False
-        """Whether only `captureOnCommitCallbacks` stores the next job."""
+        """True if only `captureOnCommitCallbacks` stores the next job."""
         self.is_test_case = _is_in_test_case(connection)
         self._table = None if self.is_test_case else find_table(connection)
         self._has_rows = self._is_refused = False

@@ -8,7 +8,7 @@ from leaseforge.transactions.sender import Target
 lazy from leaseforge.transactions import django_table  # needs Django
 
 type Relay = Callable[[Target], int | None]
-"""Blocks while it runs `Sender.relay` on a connection of its own."""
+"""Blocks while it runs `Sender.relay` on a separate connection."""
 
 _added: list[tuple[str, Relay]] = []
 

@@ -44,7 +44,7 @@ class _Jobs:
 
 @dataclass
 class _Use:
-    """What has happened on a connection in the transaction of a session."""
+    """The writes and errors of one connection in the transaction of a session."""
 
     transaction: ref[SessionTransaction]
     has_written: bool = False

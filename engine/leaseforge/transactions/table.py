@@ -32,7 +32,7 @@ class TableRefused(Exception):
 
 @dataclass
 class TableState:
-    """What this process knows about the table in one database."""
+    """The state of one database's table in this process."""
 
     name: str | None = None
     """The qualified name, once the table is found."""
@@ -48,7 +48,7 @@ class Table(ABC):
     """The table, through one connection. Rows come in the order of their ids."""
 
     fix: str
-    """How to create the table ahead, for the log."""
+    """The advice in the log for creating the table in advance."""
 
     def __init__(self, dialect: Dialect, state: TableState, paramstyle: str) -> None:
         self.dialect, self.state, self._paramstyle = dialect, state, paramstyle
@@ -108,7 +108,7 @@ class Table(ABC):
                     raise
                 self.state.name = None
         name = self.create(is_migration=False)
-        # A role that could only insert would leave rows that nobody sends, or that are sent for ever.
+        # A role that could only insert would leave rows that no process sends, or that are sent repeatedly.
         self._attempt(f"DELETE FROM {name} WHERE receipt IS NULL AND 1 = 0")
         self._insert(name, rows, needs_savepoint=True)
         self.state.name = name

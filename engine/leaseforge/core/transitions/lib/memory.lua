@@ -8,7 +8,7 @@ local DROP_COMPLETED_ABOVE = 0.95
 local STORE_NO_DETAILS_ABOVE = 0.98
 
 -- Large workflows leave the rest of the memory to other jobs. A map has cost nothing yet, so it yields first. The result
--- of a child has been accepted once, so its copy in the parent yields last.
+-- of a child has been accepted once, so its copy in the parent yields last. So does the parent's own result.
 local NO_LARGE_MAP_ABOVE = 0.6
 local NO_LARGE_VALUE_ABOVE = 0.7
 local NO_LARGE_REPLY_ABOVE = 0.8

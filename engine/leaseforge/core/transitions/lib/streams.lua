@@ -1,7 +1,7 @@
 -- Ends or removes the stream of a job. features/streams writes and reads it.
 --
 -- `stream` in a record is the position of the job's last event: a fencing number, a dash, and the event's number in that
--- attempt. Without this field nobody reads the key, so a reused id never shows the values of another job.
+-- attempt. Without this field no script reads the key, so a reused id never shows the values of another job.
 -- uses records
 
 local KEEP_ENDED_STREAM_MS = '600000'

@@ -61,6 +61,18 @@ def test_a_started_worker_claims_and_leaves_in_order(client: Client, redis_url: 
     assert not [thread.name for thread in threading.enumerate() if thread.name in ("worker", "renewal")]
 
 
+def test_a_job_by_name_gets_the_queue_of_a_worker_that_has_just_started(client: Client, redis_url: str) -> None:
+    @task(queue="mail")
+    def welcome() -> None: ...
+
+    with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
+        starting = pool.submit(stack.enter_context, Worker([welcome], redis_url=redis_url))
+        while not starting.done():
+            client.enqueue("other")  # reads the catalog, which the client then reuses for a moment
+
+        assert client.enqueue("welcome").queue == "mail"
+
+
 def test_a_worker_publishes_payload_schemas_and_defaults(client: Client, redis_url: str) -> None:
     with Worker([double], redis_url=redis_url, queues="default"), connect_sync(redis_url) as store:
         assert eventually_sync(lambda: store.run(payload_schema_call("double")) or False) == b'{"type":"integer"}'

@@ -14,7 +14,6 @@ from leaseforge.core.transitions.queue_actions import configure_queue, pause_que
 from leaseforge.model.validation import new_job
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.loop import LANES
-from leaseforge_worker.claiming.wait import WakeupWaiter
 from leaseforge_worker.job_runner import JobRunner
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
 from leaseforge_worker.loops.sweeper import QueueSweeper
@@ -181,8 +180,7 @@ class Fleet:
             monitor=monitor,
             after_beat=lambda: None,
         )
-        waiter = WakeupWaiter(store=store, slots=jobs.slots, lookout=jobs.lookout, wake=jobs.wake, monitor=monitor)
-        for loop in (sweeper, waiter, forwarder):
+        for loop in (sweeper, jobs.create_waiter(), forwarder):
             self.start(loop.run())
 
     def _observe(self, worker, call, reply, sent_at):

@@ -10,6 +10,7 @@ import hiredis
 
 from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.model.keys import queue_key
+from leaseforge.store.async_store import WaitResult
 from leaseforge.store.call import Call, Pipeline, take_wake_tokens_call
 from leaseforge.store.connection_limit import ConnectionLimit
 from leaseforge_worker.worker import CONNECTIONS
@@ -148,6 +149,18 @@ class DistantStore:
         queue = await self._redis.pop_token(queues, timeout_s)
         await self._travel()
         return queue
+
+    async def run_after_wait(self, queue, calls, *, timeout_s):
+        loop = asyncio.get_running_loop()
+        await self._travel()
+        began = loop.time()
+        await self._redis.pop_token([queue], timeout_s)
+        waited_s, results = loop.time() - began, []
+        for call in calls:
+            results.append(self._redis.run(call))
+            self._observe(call, results[-1], loop.time())
+        await self._travel(len(results[-1].claimed) * JOB_S)
+        return WaitResult(results, waited_s)
 
     async def _travel(self, extra_s=0.0):
         await asyncio.sleep(self._round_trip_s / 2 * self._chance.uniform(0.95, 1.05) + extra_s)

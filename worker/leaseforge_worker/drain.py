@@ -36,14 +36,14 @@ async def drain(jobs: JobRunner, *, timeout_s: float, waits: asyncio.Task[None],
 
     def is_done() -> bool:
         slots.give_back_waiting()  # after an outage, a claim gets its answer late
-        return not (slots.running or slots.reserved or jobs.unsettled or forwarder.is_busy)
+        return not (slots.running or jobs.expects_jobs or jobs.unsettled or forwarder.is_busy)
 
     started = time.monotonic()
     log.info(log_events.WORKER_DRAINING, running=len(slots.running), buffered=slots.buffered, within_s=timeout_s)
     slots.pause()
     slots.give_back_waiting()
     # A claim that was sent before may still bring jobs. Those that start may finish, the others are given back.
-    await _wait_until(lambda: not any(loop.is_claiming for loop in jobs.claim_loops.values()), _CLAIM_TIMEOUT_S)
+    await _wait_until(lambda: not jobs.is_claiming, _CLAIM_TIMEOUT_S)
     given_back = 0
     has_finished = await _wait_until(is_done, started + timeout_s - time.monotonic())
     deadline = time.monotonic() + _AFTER_DRAIN_S

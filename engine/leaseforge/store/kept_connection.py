@@ -6,11 +6,11 @@ The pool still creates, checks and closes them.
 import os
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import hiredis
-from redis.exceptions import BusyLoadingError, ResponseError
+from redis.exceptions import BusyLoadingError, NoScriptError, ResponseError
 
 from leaseforge.store.connections import Client
 
@@ -98,6 +98,25 @@ class PooledConnections:
     async def give_back(self, connection: Any) -> None:
         """Returns the connection to the pool."""
         await self._client.connection_pool.release(connection)
+
+
+async def send_together(source: KeptConnections | PooledConnections, commands: Sequence[tuple[Any, ...]]) -> list[Any]:
+    """Sends commands in one write, and returns their replies. Raises their errors, but returns a NoScriptError."""
+    connection = await source.take()
+    replies = []
+    try:
+        await connection.send_packed_command([b"".join(map(hiredis.pack_command, commands))], check_health=False)
+        for _ in commands:
+            try:
+                replies.append(await connection.read_response())
+            except NoScriptError as error:
+                replies.append(error)
+    except BaseException:
+        await connection.disconnect(nowait=True)
+        raise
+    finally:
+        await source.give_back(connection)
+    return replies
 
 
 class SyncKeptConnection:

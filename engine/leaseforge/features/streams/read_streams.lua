@@ -43,7 +43,7 @@ local function read_streams(K, A)
         entries, budget, has_more = read_entries(id, after, budget)
       end
       if A.subscriber ~= '' and not ENDED[state] then
-        add_waiter(id, 'readers', job[3], A.subscriber)
+        add_waiter(id, 'readers', job[3], A.subscriber .. ' ', '1')
       end
       pages[i] = { state, position or '0-0', job[4] or '0', job[5] or '', has_more and 1 or 0, entries }
     end

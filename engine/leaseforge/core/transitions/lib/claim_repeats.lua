@@ -3,7 +3,8 @@
 -- A worker numbers its claims. If a reply was lost, it sends the same number again: no new job is claimed. It gets the
 -- jobs of the first try that still run under their tokens, with new leases. An older number claims nothing.
 -- A worker has two lanes, each with its own claim key. A claim that the other lane has overtaken also claims nothing,
--- because the worker starts jobs in the order of its numbers.
+-- because the worker starts jobs in the order of its numbers. Its standing claim has a third key, and the first lane can
+-- overtake it.
 -- uses records, settings, notify, claim_reply
 
 -- A worker renews only jobs that have arrived. So a repeat's leases last a second longer for this many bytes.

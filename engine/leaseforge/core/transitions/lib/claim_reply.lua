@@ -54,7 +54,7 @@ local function add_limits(job)
   end
 end
 
--- status  ok, empty, paused or already_done
+-- status  ok, empty, paused, refused or already_done
 -- wait    the ms until a rate allows a claim, or false
 -- more    the number of further jobs that can be claimed
 -- jobs    each is replaced by its row, which ends with the names and values of its optional fields if it has any

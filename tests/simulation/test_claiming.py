@@ -92,6 +92,28 @@ def test_tasks_of_equal_length_leave_an_urgent_job_a_slot_soon(redis_url):
     assert statistics.median(round_trips) < 5
 
 
+@pytest.mark.parametrize("workers", [1, 4])
+def test_few_jobs_of_a_backlog_start_while_an_urgent_job_waits(redis_url, workers):
+    async def main(fleet):
+        fleet.enqueue("b", [fleet.chance.uniform(0.005, 0.015) for _ in range(1500)])
+        fleet.start_workers()
+        await asyncio.sleep(0.05)
+        for _ in range(40):
+            await asyncio.sleep(fleet.chance.uniform(0, 0.06 / workers))
+            fleet.enqueue("a", [0.01])
+        await asyncio.sleep(0.03)
+
+    scenario = Scenario(0.2, workers, 8, (Queue("a", "drip"), Queue("b", "backlog")))
+    record = create_fleet(redis_url, scenario).run(main)
+
+    backlog = record.started("b")
+    passing = [
+        sum(job.enqueued_at < other.started_at < job.started_at for other in backlog) for job in record.started("a")
+    ]
+    assert len(passing) == 40
+    assert statistics.mean(passing) < workers
+
+
 def test_same_seed_gives_the_same_run(redis_url):
     queues = (Queue("a", "trickle", 0.01, "key_rate", 1), Queue("b", "backlog", 0.05, weight=2))
     first, second = (simulate(redis_url, Scenario(5, 3, 4, queues, duration_s=0.5)) for _ in range(2))

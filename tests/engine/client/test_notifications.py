@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -86,6 +87,65 @@ async def test_a_waiter_stays_listed_through_a_retry(client: Any, live_queue: Li
     live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, result=b"7")
 
     assert (await waiting).result == b"7"
+
+
+async def start_waiting_for_result(client: Any, queue: LiveQueue, job_id: str) -> asyncio.Future[Any]:
+    waiting = asyncio.ensure_future(asyncio.wait_for(client.result(job_id), WITHIN_S))
+    await eventually(lambda: "=" in (queue.field(job_id, "waiters") or ""), within_s=WITHIN_S)
+    return waiting
+
+
+@pytest.mark.usefixtures("no_polling")
+@pytest.mark.parametrize(
+    ("result", "value", "reads"),
+    [(b"", None, 0), (b"[1,\n2]", [1, 2], 0), (b'"%s"' % (b"x" * 1022), "x" * 1022, 0), (b" " * 1024 + b"7", 7, 1)],
+    ids=["empty", "with a line end", "1 KiB", "larger"],
+)
+async def test_a_small_result_comes_with_the_notification(client, live_queue, monkeypatch, result, value, reads):
+    job_id = live_queue.add()
+    waiting = await start_waiting_for_result(client, live_queue, job_id)
+    monkeypatch.setattr("leaseforge.core.queries.watch.watch_call", read := Mock(wraps=watch_call))
+
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, result=result)
+
+    assert (await waiting, read.call_count) == (value, reads)
+
+
+@pytest.mark.usefixtures("no_polling")
+async def test_one_client_can_wait_for_the_result_and_for_the_whole_job(client, live_queue):
+    job_id = live_queue.add()
+    for_job = await start_waiting(client, live_queue, job_id)
+    for_result = await start_waiting_for_result(client, live_queue, job_id)
+
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, result=b"7")
+
+    assert (await for_result, (await for_job).result) == (7, b"7")
+    assert (await for_job).finished_at is not None
+
+
+@pytest.mark.usefixtures("no_polling")
+@pytest.mark.parametrize("changed", ["rev", "created_at"])
+async def test_the_notification_of_an_earlier_run_or_job_is_not_the_result(client, live_queue, changed):
+    job_id = live_queue.add()
+    waiting = await start_waiting_for_result(client, live_queue, job_id)
+    rev, created_at = (int(live_queue.field(job_id, name)) for name in ("rev", "created_at"))
+    stale = f"{rev}\n{created_at}" if changed == "rev" else f"{rev + 2}\n{created_at - 1}"
+    subscriber = live_queue.field(job_id, "waiters").removesuffix("=")
+
+    live_queue.raw.publish(waiter_channel(subscriber), f"{job_id}\n{stale}\n1")
+    await asyncio.wait([waiting], timeout=0.1)
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, result=b"2")
+
+    assert await waiting == 2
+
+
+def test_a_job_with_a_waiter_still_frees_its_unique_key(live_queue):
+    job_id = live_queue.add(unique_key="report")
+    live_queue.run(watch_call(live_queue.name, job_id, "0123456789ab"))
+
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
+
+    assert live_queue.raw.keys(live_queue.key("unique:*")) == []
 
 
 def complete_when_all_wait(queue: LiveQueue, ids: list[str]) -> set[str | None]:

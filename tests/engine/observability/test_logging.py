@@ -83,6 +83,11 @@ def test_control_has_the_level_of_api_unless_it_has_one(levels, expected):
     assert level_of("leaseforge_control.actions.context", levels) == expected
 
 
+@pytest.mark.parametrize(("levels", "expected"), [("info", logging.WARNING), ("info,django.tasks=info", logging.INFO)])
+def test_djangos_lines_for_each_task_are_printed_only_on_request(levels, expected):
+    assert level_of("django.tasks", levels) == expected
+
+
 def test_each_component_has_its_own_level(capsys: pytest.CaptureFixture[str]) -> None:
     configure_logging("warning,worker=debug,uvicorn=info,mytasks.mail=info")
 

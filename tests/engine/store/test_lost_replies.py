@@ -17,8 +17,10 @@ from leaseforge.core.transitions.worker import (
     Settlement,
     check_idle_call,
     exchange_call,
+    put_wake_token_call,
     renew_call,
     sweep_call,
+    withdraw_claim_call,
 )
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.schedules import actions as schedules
@@ -120,6 +122,17 @@ async def check_idle(door: AnyStore, live_queue: LiveQueue) -> None:
     live_queue.raw.hset(live_queue.key("meta"), "rolled", live_queue.now_ms() // 10_000)
     live_queue.raw.hset(live_queue.key("meta"), "full_sweep_at", live_queue.now_ms())
     assert await door.run(check_idle_call(live_queue.name))
+
+
+async def withdraw_claim(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.add()
+    assert await door.run(withdraw_claim_call(live_queue.name, run_id="w1", number=1, lease_ms=LEASE_MS, lane=2))
+    assert live_queue.claim(number=1, lane=2) == ()
+
+
+async def put_wake_token(door: AnyStore, live_queue: LiveQueue) -> None:
+    await door.run(put_wake_token_call(live_queue.name))
+    assert [live_queue.take_wake_token() for _ in range(2)] == [True, False]
 
 
 async def take_wake_tokens(door: AnyStore, live_queue: LiveQueue) -> None:
@@ -239,6 +252,8 @@ SCENARIOS: dict[Scenario, set[str]] = {
     enqueue_by_key: {"register_queue", "enqueue"},
     exchange: {"exchange"},
     renew: {"renew"},
+    withdraw_claim: {"withdraw_claim"},
+    put_wake_token: {"put_wake_token"},
     check_idle: {"check_idle"},
     take_wake_tokens: {"take_wake_tokens"},
     take_dropped: {"take_dropped"},

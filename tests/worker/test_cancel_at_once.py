@@ -144,8 +144,9 @@ async def test_listener_opens_a_new_connection(store, live_queue, monkeypatch, c
         await store._reconnect()
 
     await eventually(lambda: connections() - others - {first})
-    live_queue.raw.publish(waiter_channel("test"), b"\xff")
-    await eventually(lambda: received == ["\N{REPLACEMENT CHARACTER}"])
+    # redis-py subscribes once more before it reports a closed connection. Nobody reads that one's messages.
+    await eventually(lambda: live_queue.raw.publish(waiter_channel("test"), b"\xff") and received)
+    assert set(received) == {"\N{REPLACEMENT CHARACTER}"}
     listening.cancel()
     await asyncio.wait([listening])
     await eventually(lambda: not connections() - others)

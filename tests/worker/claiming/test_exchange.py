@@ -124,7 +124,7 @@ async def test_a_new_queue_is_claimed_from_at_once_for_the_free_slots(
 
     await eventually(lambda: harness.started)
 
-    assert harness.store.arguments(0) == {"run_id": "run", "number": 1, "lease_ms": 10_000, "want": 2}
+    assert harness.store.arguments(0) == {"run_id": "run", "number": 1, "lease_ms": 10_000, "want": 2, "needs_token": 0}
     assert harness.started[0].claim is job
     assert harness.monitor.metrics.claimed == 1
 

@@ -1,6 +1,6 @@
 -- put_wake_token: wakes the worker that has waited longest for a queue
 --
--- keys guard, wake
+-- keys guard, ready, running, wake
 -- returns 1
 -- flags allow-oom
 -- uses notify

@@ -114,6 +114,25 @@ def test_few_jobs_of_a_backlog_start_while_an_urgent_job_waits(redis_url, worker
     assert statistics.mean(passing) < workers
 
 
+@pytest.mark.parametrize("round_trips", [0.2, 0.7, 1.2, 1.7])
+def test_a_worker_that_is_becoming_full_keeps_no_job_from_an_idle_one(redis_url, round_trips):
+    scenario = Scenario(10, 2, 2, (Queue("a", "drip"), Queue("b", "drip")))
+
+    async def main(fleet):
+        fleet.start_workers()
+        for _ in range(6):
+            await asyncio.sleep(fleet.chance.uniform(1.5, 2.5))
+            fleet.enqueue("b", [1.0, 1.0])
+            await asyncio.sleep(round_trips * scenario.round_trip_s)
+            fleet.enqueue("a", [1.0])
+        await asyncio.sleep(1.5)
+
+    jobs = create_fleet(redis_url, scenario).run(main).jobs.values()
+
+    assert len(jobs) == 18
+    assert max(job.started_at - job.enqueued_at for job in jobs) < 10 * scenario.round_trip_s
+
+
 def test_same_seed_gives_the_same_run(redis_url):
     queues = (Queue("a", "trickle", 0.01, "key_rate", 1), Queue("b", "backlog", 0.05, weight=2))
     first, second = (simulate(redis_url, Scenario(5, 3, 4, queues, duration_s=0.5)) for _ in range(2))

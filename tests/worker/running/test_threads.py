@@ -1,10 +1,14 @@
 """One thread can run several quick jobs in a row. No job may wait for another because of that."""
 
+import asyncio
 import threading
+from contextvars import Context
 
 import pytest
 
 from leaseforge import JobState, task
+from leaseforge_worker.running import threads
+from tests.worker.builders import Clock, claimed_job
 from tests.worker.workers import a_worker, all_ended, ended, enqueue, many
 
 pytestmark = pytest.mark.slow
@@ -40,3 +44,16 @@ async def test_a_quick_job_is_settled_while_its_thread_runs_a_slow_one(store, re
             assert (await ended(store, quick_id)).state is JobState.COMPLETED
         finally:
             release.set()
+
+
+async def test_a_late_job_wakes_a_thread_for_each_waiting_one(monkeypatch):
+    """Beside computing tasks, each thread waits long for the GIL. In a chain, these waits would add up."""
+    monkeypatch.setattr(threads, "_LATE_S", 0.0)
+    pool = threads.HandlerThreads(size=5, loop=asyncio.get_running_loop(), deliver=lambda *_: None)
+    for _ in range(5):
+        pool.submit(claimed_job(Clock()), Context(), lambda: None, None)
+    woken_at_first = pool._wakeups.qsize()
+
+    pool._take_work()
+
+    assert (woken_at_first, pool._wakeups.qsize()) == (1, 4)

@@ -5,15 +5,18 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+
+import httpx
 
 from bench.harness.measuring import Figures, Meter, list_process_tree, read_cpu_s, wait_until
 from bench.harness.processes import Children, checkout_environment, process_group
 from bench.harness.server import QUEUE, Bench, WorkloadFailed, bench_server
 from bench.workloads.http import serving
 from leaseforge import Client
+from tests.engine.features.journal.postgres import PostgresServer
 from tests.support.leaseforge_processes import ROOT, await_worker
 from tests.support.processes import Process
 
@@ -31,6 +34,7 @@ class Setup:
     checkout: Path | None
     scale: float
     env: Mapping[str, str] = field(default_factory=dict)
+    queues: Sequence[str] = (QUEUE,)
 
     def scaled(self, count: int) -> int:
         """Returns the number of items to measure."""
@@ -39,7 +43,15 @@ class Setup:
     def environment(self) -> dict[str, str]:
         """Returns the variables for a producer or a worker."""
         own = {"LEASEFORGE_REDIS_URL": self.bench.url, "LEASEFORGE_METRICS_ADDR": "off"}
-        return {**checkout_environment(self.checkout), **own, **self.env}
+        return {**checkout_environment(self.checkout), **own, "BENCH_QUEUES": ",".join(self.queues), **self.env}
+
+    def count_completed(self) -> int:
+        """Returns how many jobs have completed in all queues."""
+        return sum(self.bench.count("completed", queue) for queue in self.queues)
+
+    def wait_for(self, completed: int, worker: Process) -> None:
+        """Waits until this number of jobs has completed. Raises WorkloadFailed."""
+        wait_until(self.count_completed, completed, description="jobs are completed", check=worker.check_running)
 
     def produce(self, function: str, count: int, *, warm_up: int = 0) -> Figures:
         """Calls a function of an application in a new process. Raises WorkloadFailed."""
@@ -74,32 +86,35 @@ def runs(worker: Sequence[str], function: str, count: int) -> Case:
         jobs = setup.scaled(count)
         with setup.start(worker) as process:
             setup.produce(function, _WARM_UP_JOBS)
-            Children(setup.bench, [process]).wait_for(_WARM_UP_JOBS)
+            setup.wait_for(_WARM_UP_JOBS, process)
             return _drain(setup, process, function, calls=jobs, completed=jobs, items=jobs)
 
     return measure
 
 
-def child_calls(worker: Sequence[str], function: str, count: int) -> Case:
-    """Measures a worker while one job runs `count` children in a row."""
+def child_calls(worker: Sequence[str], function: str, count: int, *, parents: int = 1) -> Case:
+    """Measures a worker while each parent job runs `count` children."""
 
     def measure(setup: Setup) -> Figures:
+        calls = min(parents, setup.scaled(parents))
         with setup.start(worker) as process:
             setup.produce("native:enqueue_20_calls", 1)
-            Children(setup.bench, [process]).wait_for(21)
-            return _drain(setup, process, function, calls=1, completed=count + 1, items=count)
+            setup.wait_for(21, process)
+            return _drain(setup, process, function, calls=calls, completed=calls * (count + 1), items=calls * count)
 
     return measure
 
 
 def _drain(setup: Setup, worker: Process, function: str, *, calls: int, completed: int, items: int) -> Figures:
     with Client(setup.bench.url) as client:
-        client.pause(QUEUE)
+        for queue in setup.queues:
+            client.pause(queue)
         setup.produce(function, calls)
-        completed += setup.bench.count("completed")
+        completed += setup.count_completed()
         meter = Meter(setup.bench, list_process_tree(worker.pid))
-        client.resume(QUEUE)
-    Children(setup.bench, [worker]).wait_for(completed)
+        for queue in setup.queues:
+            client.resume(queue)
+    setup.wait_for(completed, worker)
     return meter.stop(items)
 
 
@@ -116,8 +131,8 @@ def starts(worker: Sequence[str], function: str) -> Case:
     return measure
 
 
-def waits_over_http(worker: Sequence[str], count: int) -> Case:
-    """Measures a server and a worker while one caller sends `POST /api/jobs?wait=`. The caller does not count."""
+def waits_over_http(worker: Sequence[str], call: Callable[[httpx.Client], None], count: int) -> Case:
+    """Measures a server and a worker while one caller waits for each job. The caller's CPU time does not count."""
 
     def measure(setup: Setup) -> Figures:
         calls = setup.scaled(count)
@@ -126,16 +141,12 @@ def waits_over_http(worker: Sequence[str], count: int) -> Case:
             serving(setup.bench, checkout=setup.checkout) as served,
             served.server.client(served.headers) as http,
         ):
-
-            def call(times: int) -> None:
-                for _ in range(times):
-                    reply = http.post("/api/jobs?wait=30", json={"type": "in_thread", "queue": QUEUE})
-                    if reply.json().get("status") != "completed":
-                        raise WorkloadFailed(f"the server returned no result: {reply.text[:300]}")
-
-            call(_WARM_UP_CALLS)
+            await_worker(process)
+            for _ in range(_WARM_UP_CALLS):
+                call(http)
             meter = Meter(setup.bench, [process.pid, served.server.process.pid])
-            call(calls)
+            for _ in range(calls):
+                call(http)
             return meter.stop(calls)
 
     return measure
@@ -159,6 +170,21 @@ def waits_in_python(worker: Sequence[str], function: str, count: int) -> Case:
 def with_env(case: Case, **env: str) -> Case:
     """Adds environment variables to the processes of a case."""
     return lambda setup: case(replace(setup, env={**setup.env, **env}))
+
+
+def with_three_queues(case: Case) -> Case:
+    """Spreads the tasks of the application `queues` over three queues."""
+    return lambda setup: case(replace(setup, queues=(QUEUE, "second", "third")))
+
+
+def with_postgres(case: Case) -> Case:
+    """Runs a case with a new Postgres that waits for the disk. Its CPU time does not count."""
+
+    def measure(setup: Setup) -> Figures:
+        with closing(PostgresServer(fsync=True)) as postgres:
+            return with_env(case, BENCH_DATABASE=postgres.dsn())(setup)
+
+    return measure
 
 
 def after_worker(worker: Sequence[str], case: Case) -> Case:

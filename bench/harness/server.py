@@ -37,10 +37,10 @@ class Bench:
     polls: int = field(default=0)
     """Number of commands sent by `count`, to subtract them from the results."""
 
-    def count(self, state: str) -> int:
+    def count(self, state: str, queue: str = QUEUE) -> int:
         """Returns how many jobs of the queue have ever reached the state."""
         self.polls += 1
-        total: Any = self.raw.hget(queue_key(QUEUE, "counts"), state)
+        total: Any = self.raw.hget(queue_key(queue, "counts"), state)
         return int(total or 0)
 
 

@@ -31,6 +31,18 @@ def call_children(count: int) -> None:
 
 
 @task(queue=QUEUE)
+def map_children(count: int) -> None:
+    """Runs child jobs at the same time, and waits for their results."""
+    Steps().map("children", [in_thread.job() for _ in range(count)])
+
+
+@task(queue=QUEUE)
+def enqueue_children(count: int) -> None:
+    """Enqueues the same jobs, and does not wait."""
+    default_client().enqueue_many([in_thread.job() for _ in range(count)])
+
+
+@task(queue=QUEUE)
 def import_rows(rows: list[Any]) -> None:
     """No worker runs it."""
 
@@ -42,6 +54,8 @@ def charge(customer: str, order: int) -> None:
 
 enqueue_in_thread, enqueue_in_child, enqueue_first_job = in_thread.enqueue, in_child.enqueue, first_job.enqueue
 enqueue_20_calls, enqueue_200_calls = partial(call_children.enqueue, 20), partial(call_children.enqueue, 200)
+map_100, map_10000 = partial(map_children.enqueue, 100), partial(map_children.enqueue, 10_000)
+enqueue_100, enqueue_10000 = partial(enqueue_children.enqueue, 100), partial(enqueue_children.enqueue, 10_000)
 enqueue_rows = partial(import_rows.enqueue, ROWS)
 enqueue_charge = partial(charge.enqueue, "ada", 7)
 enqueue_local = in_thread.using(durability="local").enqueue

@@ -14,6 +14,7 @@ from sqlalchemy.util import await_, greenlet_spawn
 
 import leaseforge
 from leaseforge.sqlalchemy import enqueue_on_commit
+from leaseforge.transactions.sqlalchemy_table import ConnectionTable
 from tests.engine.test_sqlalchemy import charge, enqueued, stored
 
 pytestmark = pytest.mark.anyio
@@ -186,6 +187,22 @@ async def test_commit_of_many_jobs_leaves_no_row_and_no_autocommit(run):
         assert session.scalar(text("SELECT count(*) FROM leaseforge_pending_jobs")) == 0
 
     assert await run(work) == (list(range(150)), list(range(150)))
+
+
+@pytest.mark.parametrize("count", [2, 250])
+async def test_rows_keep_their_values_and_their_order(run, count):
+    rows = [
+        (f"receipt {-number}", "unix:///tmp/'é\"%s;\\", 2**32 - 1 if number % 2 else None, 2**33, bytes(range(number)))
+        for number in range(count)
+    ]
+
+    def work(session):
+        assert ConnectionTable(session.connection()).write(rows)
+        found = session.execute(text("SELECT * FROM leaseforge_pending_jobs ORDER BY id"))
+        assert [tuple(row[1:]) for row in found] == rows
+        session.rollback()
+
+    await run(work)
 
 
 @pytest.mark.parametrize("run", ["asyncpg"], indirect=True)

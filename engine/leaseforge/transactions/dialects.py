@@ -12,6 +12,11 @@ HAS_OTHER_OWNER = """
         AND NOT EXISTS (SELECT FROM pg_default_acl WHERE pg_get_userbyid(defaclrole) = current_user)
     FROM pg_tables WHERE schemaname NOT IN ('pg_catalog', 'information_schema')"""
 """Checks if another Postgres role owns the tables. A table of this role would lack their grants and break backups."""
+INSERT_FROM_JSON = """
+    INSERT INTO {table} (receipt, redis, line, created_at, job)
+    SELECT item->>0, item->>1, (item->>2)::bigint, (item->>3)::bigint, decode(item->>4, 'base64')
+    FROM jsonb_array_elements({rows}::text::jsonb) WITH ORDINALITY AS items(item, place) ORDER BY place"""
+"""Inserts a JSON array of rows into Postgres. Their ids follow the order of the array."""
 _READ_ONLY = "Enqueue in a transaction that may write"
 _WRITE_FIRST = "Write a row before you enqueue, or begin transactions in the mode IMMEDIATE"
 

@@ -8,7 +8,17 @@ from functools import lru_cache
 from itertools import batched, chain
 from typing import Any
 
-from leaseforge.transactions.dialects import FAILED_TRANSACTION, HAS_OTHER_OWNER, MYSQL, POSTGRES, TABLE_NAME, Dialect
+import msgspec
+
+from leaseforge.transactions.dialects import (
+    FAILED_TRANSACTION,
+    HAS_OTHER_OWNER,
+    INSERT_FROM_JSON,
+    MYSQL,
+    POSTGRES,
+    TABLE_NAME,
+    Dialect,
+)
 from leaseforge.transactions.rows import NewRow, Row
 
 MAX_ROWS = 100
@@ -17,6 +27,10 @@ READ_COMMITTED = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
 """For our own transactions on Postgres. A serializable one that reads the table would abort those of the program."""
 _MAX_INSERT_BYTES = 1024 * 1024
 """MySQL closes the connection for a statement over `max_allowed_packet`."""
+_MAX_CACHED_ROWS = 10
+"""psycopg parses a statement with over 50 values again at each call. One JSON value avoids that."""
+_MAX_JSON_JOB_BYTES = 512
+"""With larger jobs, JSON costs Postgres more than it saves psycopg."""
 _COLUMNS = Row._fields[1:]
 _SAVEPOINT = "SAVEPOINT leaseforge"
 _log = logging.getLogger("leaseforge")
@@ -118,11 +132,17 @@ class Table(ABC):
         """Many savepoints would slow Postgres down. After its first row, a transaction has a lock on the table."""
         largest = max((len(row[-1]) for row in rows), default=0) + 1
         for number, page in enumerate(batched(rows, min(MAX_ROWS, _MAX_INSERT_BYTES // largest) or 1, strict=False)):
-            sql, values = _build_insert(name, len(page), self._paramstyle), list(chain.from_iterable(page))
+            sql, values = self._prepare_insert(name, page)
             if number == 0 and (needs_savepoint or self.dialect is not POSTGRES):
                 self._attempt(sql, values)
             else:
                 self.execute(sql, values)
+
+    def _prepare_insert(self, name: str, rows: Sequence[NewRow]) -> tuple[str, Sequence[object]]:
+        is_psycopg = self.dialect is POSTGRES and self._paramstyle == "pyformat"
+        if is_psycopg and len(rows) > _MAX_CACHED_ROWS and all(len(row[-1]) <= _MAX_JSON_JOB_BYTES for row in rows):
+            return INSERT_FROM_JSON.format(table=name, rows=self._mark), [msgspec.json.encode(rows).decode()]
+        return _build_insert(name, len(rows), self._paramstyle), list(chain.from_iterable(rows))
 
     def create(self, *, is_migration: bool = True) -> str:
         """Creates the table if it is missing, and returns its qualified name. Raises TableRefused."""

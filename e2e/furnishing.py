@@ -20,8 +20,8 @@ from leaseforge import Client
 from leaseforge.features.schedules.actions import run_schedule
 from leaseforge.features.statistics.history import KEPT_BUCKETS, SERIES, BucketSize, store_types_call
 from leaseforge.features.statistics.releases import Release, record_releases
-from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import SYSTEM, queue_key
+from leaseforge.model.states import JobState
 from tests.support import Process
 from tests.support.raw_client import raw_client
 

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 from e2e.producing import enqueue
 from e2e.product import Product
 from leaseforge import Schedule
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.schedules.actions import declare_schedule, pause_schedule, run_schedule, save_schedule
 from leaseforge.features.workers.model import RecentAttempts
 from leaseforge.features.workers.registration import register_worker

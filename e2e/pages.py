@@ -12,8 +12,8 @@ from leaseforge.features.bulk.model import BulkAction, BulkRequest, BulkState
 from leaseforge.features.schedules.actions import run_schedule, save_schedule
 from leaseforge.features.workers.crashes import record_crash
 from leaseforge.features.workers.registration import register_worker
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery
+from leaseforge.model.states import JobState
 from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from tests.api.support import worker_report

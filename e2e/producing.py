@@ -6,10 +6,11 @@ from typing import Any
 from e2e.product import Product
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.workers.queries import list_all_workers
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from tests.support import Process, eventually_sync
 

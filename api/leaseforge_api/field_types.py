@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import msgspec
 
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import STATE_NAMES
+from leaseforge.model.states import JobState
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
 from leaseforge_control.instants import instant as instant
 from leaseforge_control.instants import instant_or_none as instant_or_none

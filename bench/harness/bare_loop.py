@@ -15,7 +15,8 @@ import redis
 
 from bench.harness.server import QUEUE
 from leaseforge import JobState
-from leaseforge.core.transitions.worker import ExchangeResult, Outcome, Settlement, exchange_call
+from leaseforge.core.transitions.claim.exchange import ExchangeResult, exchange_call
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.model.claim import Claim
 from leaseforge.model.keys import queue_key
 from leaseforge.store.sync_store import SyncStore, connect_sync

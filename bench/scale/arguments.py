@@ -13,7 +13,7 @@ from bench.harness.measuring import Meter, percentile
 from bench.harness.server import Bench, bench_server
 from bench.scale.requests import api_client, console_client
 from bench.scale.waits import Run
-from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.model import limits
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import connect_sync

@@ -13,15 +13,17 @@ from bench.scale.population import fill_queue, job_id, register_busy_worker
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.jobs import get_job, get_job_log, list_jobs
 from leaseforge.core.queries.queues import get_queue, list_queue_names, list_queues
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.queue_actions import configure_queue, purge_queue
-from leaseforge.core.transitions.worker import ExchangeResult, Outcome, Settlement, exchange_call, sweep_call
+from leaseforge.core.transitions.actions.queues import configure_queue, purge_queue
+from leaseforge.core.transitions.claim.exchange import ExchangeResult, exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.core.transitions.sweep.calls import sweep_call
 from leaseforge.features.search.find import find_jobs
 from leaseforge.features.statistics.history import BucketSize, get_throughput, get_type_statistics, roll_up_call
 from leaseforge.features.workers.queries import list_all_workers, list_workers
-from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
 from leaseforge.model.query import parse_query
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Plan
 from leaseforge.store.sync_store import SyncStore

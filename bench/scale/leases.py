@@ -8,8 +8,8 @@ import httpx
 
 from bench.scale.population import Population, register_busy_worker
 from bench.scale.requests import Target, api_client, console_client
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.statistics.history import DAY_S
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job

@@ -9,10 +9,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from leaseforge.core.queries.search_fields import publish_search_fields
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.queue_actions import configure_queue
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.core.catalog.search_fields import publish_search_fields
+from leaseforge.core.transitions.actions.queues import configure_queue
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.features.workers.model import ReportedJob, WorkerReport, WorkerState
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.keys import queue_key

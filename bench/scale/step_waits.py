@@ -7,8 +7,9 @@ import httpx
 
 from bench.scale.population import Population
 from bench.scale.requests import Target, console_client
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.model.steps import StepKind, Wait
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore

@@ -18,7 +18,7 @@ from bench.harness.server import QUEUE, Bench, WorkloadFailed, bench_server
 from bench.scale.population import fill_queue
 from bench.workloads.http import serving
 from leaseforge import Client, named_job
-from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
 from leaseforge.model import limits
 
 _HEADING = "| step | checkout | s | Redis CPU s | added MiB | calls: p99 ms | longest ms |"

@@ -16,7 +16,7 @@ import structlog
 
 from bench.harness.server import QUEUE, Bench, bench_server
 from leaseforge import AsyncClient, AsyncSteps, Worker, named_job, task
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
 from leaseforge.model.keys import queue_key
 from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue

@@ -22,7 +22,7 @@ import httpx
 from bench.harness.measuring import Figures, Meter
 from bench.harness.server import bench_server
 from bench.workloads.http import serving
-from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.model.job_request import NewJob
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import connect_sync

@@ -13,7 +13,7 @@ import click
 from bench.harness.server import QUEUE, Bench, bench_server
 from bench.workloads.drains import WorkerDrain
 from leaseforge import Client
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.features.journal.changes import read_changes, read_records, trim_changes
 
 _PAUSE_S = 0.05

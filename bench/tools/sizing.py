@@ -15,8 +15,8 @@ from bench.harness.measuring import count_requests, wait_until
 from bench.harness.processes import process_group
 from bench.harness.server import QUEUE, Bench, bench_server
 from leaseforge import Client, NewJob, named_job
-from leaseforge.core.transitions.enqueue import register_queue
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
+from leaseforge.core.transitions.enqueue.calls import register_queue
 from leaseforge.features.journal.lag import read_journal_lag
 from leaseforge.features.journal.migrate import migrate
 from tests.engine.features.journal.postgres import PostgresServer

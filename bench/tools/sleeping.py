@@ -12,8 +12,9 @@ from bench.harness.processes import workers
 from bench.harness.server import QUEUE, Bench, WorkloadFailed, bench_server
 from bench.workloads.filling import fill
 from leaseforge import Client, JobState
-from leaseforge.core.transitions.steps import save_step_call
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.core.transitions.steps.calls import save_step_call
 from leaseforge.model.limits import CHUNK
 from leaseforge.model.steps import DEFAULT_WAIT_MS, StepKind, Wait
 from leaseforge.store.call import Pipeline, Plan

@@ -12,7 +12,7 @@ from bench.harness.measuring import Figures, Meter, Workload
 from bench.harness.server import QUEUE, Bench
 from bench.workloads.filling import PAYLOAD, check_enqueued
 from leaseforge import AsyncClient, Client
-from leaseforge.core.transitions.enqueue import enqueue_call, register_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_call, register_queue
 from leaseforge.model.limits import MAX_BULK
 from leaseforge.model.validation import new_job
 from leaseforge.store.scripts import SCRIPTS

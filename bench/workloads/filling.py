@@ -4,7 +4,7 @@ from functools import lru_cache
 
 from bench.harness.server import QUEUE, Bench, WorkloadFailed
 from leaseforge import Client, JobState
-from leaseforge.core.transitions.enqueue import EnqueueReply, enqueue_call, register_queue
+from leaseforge.core.transitions.enqueue.calls import EnqueueReply, enqueue_call, register_queue
 from leaseforge.model.limits import MAX_BULK
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call

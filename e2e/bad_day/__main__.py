@@ -21,7 +21,7 @@ from e2e.bad_day.report import Timeline, count_faults, report_busy_slots
 from e2e.bad_day.tasks import DOCUMENT, QUEUES
 from e2e.webdriver import running_webkit
 from leaseforge import Client, JobNotFound, JobState
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.features.journal.lag import read_journal_lag
 from leaseforge.features.journal.migrate import migrate
 from tests.engine.features.journal.postgres import PostgresServer

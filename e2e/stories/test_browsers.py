@@ -14,8 +14,8 @@ from e2e.script_errors import TAKE_ERRORS, recording_errors
 from e2e.webdriver import running_firefox, running_webkit
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.job_actions import DeleteOptions, delete_job
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.actions.jobs import DeleteOptions, delete_job
+from leaseforge.model.states import JobState
 from tests.support import eventually_sync
 
 OTHER_BROWSERS = [pytest.param(name, marks=pytest.mark.system) for name in ("webkit", "firefox")]

@@ -9,7 +9,7 @@ from e2e.console import Console
 from e2e.producing import count, dead_jobs, pause
 from e2e.product import Product
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 
 
 def open_slow_retry(console: Console) -> None:

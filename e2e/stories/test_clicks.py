@@ -6,7 +6,7 @@ from playwright.sync_api import Locator, expect
 from e2e.producing import count, enqueue
 from leaseforge import Schedule
 from leaseforge.features.schedules.actions import save_schedule
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 
 

@@ -4,7 +4,7 @@ import pytest
 from playwright.sync_api import expect
 
 from e2e.producing import count, dead_jobs, enqueue
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from tests.support import eventually_sync
 
 pytestmark = pytest.mark.slow

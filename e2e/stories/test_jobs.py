@@ -8,9 +8,11 @@ from playwright.sync_api import Route, expect
 from e2e.console import Console
 from e2e.producing import dead_jobs, enqueue, wait_for_state
 from e2e.product import Product
-from leaseforge.core.transitions.job_actions import retry_job
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call, log_call
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.actions.jobs import retry_job
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.claim.leases import log_call
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.model.states import JobState
 from tests.api.support import NUMBERS, RUN_ID
 
 

@@ -8,8 +8,8 @@ from playwright.sync_api import Page, expect
 from e2e.console import Console
 from e2e.producing import count, dead_jobs, enqueue, pause
 from e2e.product import ADMIN, Product
-from leaseforge.core.transitions.job_actions import delete_job
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.actions.jobs import delete_job
+from leaseforge.model.states import JobState
 
 pytestmark = pytest.mark.slow
 

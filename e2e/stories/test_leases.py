@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import expect
 
 from e2e.producing import enqueue, wait_for_state
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 
 pytestmark = pytest.mark.slow
 

@@ -7,7 +7,7 @@ from e2e import failing
 from e2e.producing import count, enqueue
 from e2e.product import running
 from e2e.stories.test_trouble import start_worker
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from tests.support import eventually_sync
 
 pytestmark = pytest.mark.slow

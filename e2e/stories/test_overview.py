@@ -7,9 +7,9 @@ from playwright.sync_api import expect
 
 from e2e.producing import enqueue, wait_for_state
 from e2e.product import OPERATOR, running
-from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.actions.queues import pause_queue
 from leaseforge.model.keys import queue_key
+from leaseforge.model.states import JobState
 from tests.support.raw_client import raw_client
 
 

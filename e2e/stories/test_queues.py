@@ -9,7 +9,7 @@ from e2e.console import Console
 from e2e.producing import count, enqueue, wait_for_state
 from e2e.product import OPERATOR, Product
 from leaseforge.core.queries.queues import QueueLimits, get_queue
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 
 
 def test_a_queue_is_paused_purged_and_resumed(visit: Callable[..., Console], product: Product, queue: str) -> None:

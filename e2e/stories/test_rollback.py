@@ -8,7 +8,7 @@ from e2e.product import running
 from leaseforge import Client
 from leaseforge.features.statistics.releases import list_deploys
 from leaseforge.features.statistics.trends import record_history
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from tests.support import eventually_sync
 
 pytestmark = pytest.mark.slow

@@ -8,7 +8,7 @@ from playwright.sync_api import Route, expect
 from e2e.console import Console
 from e2e.producing import count, enqueue
 from e2e.product import OPERATOR, Product
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge_auth.accounts.store import change_account
 
 pytestmark = pytest.mark.slow

@@ -11,7 +11,7 @@ from e2e.producing import dead_jobs, enqueue, wait_for_state
 from e2e.product import Product
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.features.workers.registration import register_worker
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from tests.api.support import worker_report
 
 pytestmark = pytest.mark.slow

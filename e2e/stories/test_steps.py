@@ -8,8 +8,8 @@ from playwright.sync_api import expect
 
 from e2e.producing import wait_for_state
 from e2e.product import OPERATOR
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.model.states import JobState
 from leaseforge_cli.dev import shop
 from tests.support import Process
 

@@ -10,8 +10,8 @@ from e2e import failing
 from e2e.producing import count, enqueue, worker_id
 from e2e.product import running
 from leaseforge.core.queries.queues import list_queues
-from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.model.states import JobState
 from tests.support import Process, eventually_sync
 
 pytestmark = pytest.mark.slow

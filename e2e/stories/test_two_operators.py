@@ -11,7 +11,7 @@ from e2e.producing import enqueue
 from e2e.product import OPERATOR
 from leaseforge import Schedule
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.queue_actions import pause_queue, resume_queue
+from leaseforge.core.transitions.actions.queues import pause_queue, resume_queue
 from leaseforge.features.schedules.actions import save_schedule
 from leaseforge.features.workers.crashes import record_crash
 from leaseforge.features.workers.registration import register_worker

@@ -10,7 +10,7 @@ from e2e import workflows
 from e2e.producing import wait_for_state
 from e2e.product import OPERATOR, running
 from leaseforge import Client
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.steps import StepKind
 from tests.support import Process, eventually_sync
 from tests.support.live_queue import LiveQueue

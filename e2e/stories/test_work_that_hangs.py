@@ -10,8 +10,8 @@ from e2e import hanging
 from e2e.producing import wait_for_state
 from e2e.product import running
 from leaseforge import Client, Schedule
-from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
+from leaseforge.model.states import JobState
 from tests.support import Process
 from tests.support.raw_client import raw_client
 

@@ -9,7 +9,7 @@ from playwright.sync_api import expect
 from e2e.console import Console
 from e2e.producing import enqueue, wait_for_state, worker_id
 from e2e.product import Product
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 
 pytestmark = pytest.mark.slow
 

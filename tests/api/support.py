@@ -5,8 +5,9 @@ from datetime import UTC, datetime, timedelta
 from itertools import count
 from typing import Any
 
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.features.statistics.history import roll_up_call
 from leaseforge.features.workers.model import WorkerReport, WorkerState
 from leaseforge.features.workers.registration import register_worker

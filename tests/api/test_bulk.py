@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.idempotency import key_digest
+from leaseforge.core.transitions.enqueue.idempotency import key_digest
 from leaseforge.model.keys import queue_key
 from leaseforge.store.async_store import Store
 from tests.api.conftest import Client

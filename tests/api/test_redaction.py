@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.validation import new_job
 from tests.api.bulk.test_operations import limited
 from tests.api.support import evaluate_incidents, report_worker

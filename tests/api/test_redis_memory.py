@@ -4,8 +4,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.schedules.actions import list_schedules, save_schedule
 from leaseforge.features.search.export import export_jobs
 from leaseforge.features.search.payloads import read_payloads

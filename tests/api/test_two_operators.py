@@ -15,10 +15,10 @@ import pytest
 
 from leaseforge.core.queries.jobs import job_call, list_jobs
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.job_actions import DeleteOptions, delete_job
-from leaseforge.core.transitions.worker import Outcome
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.actions.jobs import DeleteOptions, delete_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
 from leaseforge_auth.access.permissions import Role

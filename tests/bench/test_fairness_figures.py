@@ -6,8 +6,8 @@ from statistics import median
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
 

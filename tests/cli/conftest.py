@@ -12,9 +12,10 @@ from typing import Any
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from leaseforge_cli.api_client.client import ApiClient

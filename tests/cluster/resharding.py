@@ -5,19 +5,15 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.worker import (
-    ExchangeResult,
-    Outcome,
-    Settlement,
-    exchange_call,
-    renew_call,
-    sweep_call,
-)
+from leaseforge.core.transitions.claim.exchange import ExchangeResult, exchange_call
+from leaseforge.core.transitions.claim.leases import renew_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.core.transitions.sweep.calls import sweep_call
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge.model.jobs import ResultCode
 from leaseforge.model.limits import CHUNK, MAX_BULK
+from leaseforge.model.states import ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.cluster.redis_cluster import Node, OwnCluster

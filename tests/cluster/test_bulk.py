@@ -3,7 +3,7 @@
 import time
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.bulk.actions import create_operation, run_operation
 from leaseforge.features.bulk.calls import LEADER_ROLE, save_progress_call
 from leaseforge.features.bulk.rounds import (
@@ -14,7 +14,7 @@ from leaseforge.features.bulk.rounds import (
     load_progress,
     sample_jobs,
 )
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.leader import elect_leader
 from leaseforge.store.sync_store import connect_sync

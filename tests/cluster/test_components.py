@@ -6,7 +6,7 @@ from typing import Any
 import httpx
 import pytest
 
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.features.journal.migrate import migrate
 from leaseforge.model.keys import queue_key
 from leaseforge.store.async_store import connect

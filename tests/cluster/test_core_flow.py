@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from leaseforge import Client, named_job
-from leaseforge.core.queries.search_fields import publish_search_fields
-from leaseforge.model.jobs import Parent
+from leaseforge.core.catalog.search_fields import publish_search_fields
+from leaseforge.model.job_request import Parent
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from tests.cluster.redis_cluster import OwnCluster

@@ -9,9 +9,9 @@ import pytest
 
 from leaseforge import AsyncClient, Client, NewJob, ReplicasUnavailable, Schedule, StoreFull, named_job
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.enqueue import enqueue_job, preview_enqueue
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, preview_enqueue
 from leaseforge.features.schedules.actions import resume_schedule, run_schedule, save_schedule, skip_next_run
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.store import replicas
 from leaseforge.store.async_store import connect
 from tests.cluster.replicated_redis import replicated_redis, wait_for_replicas

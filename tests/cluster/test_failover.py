@@ -15,12 +15,12 @@ import pytest
 import redis
 
 from leaseforge.common.redis_url import parse_redis_url
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store import replicas
 from leaseforge.store.async_store import connect

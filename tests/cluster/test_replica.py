@@ -11,10 +11,11 @@ from typing import Any
 import pytest
 import redis
 
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
 from leaseforge.features.embedded.server import EmbeddedServer
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge.model.jobs import Durability, NewJob, ResultCode
+from leaseforge.model.job_request import Durability, NewJob
+from leaseforge.model.states import ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import connect_sync

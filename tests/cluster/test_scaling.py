@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.store.async_store import connect
 from tests.cluster.redis_cluster import Node, OwnCluster, running_cluster
 from tests.cluster.resharding import Load

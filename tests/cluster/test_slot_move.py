@@ -7,12 +7,12 @@ import pytest
 
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import delete_job
-from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.core.transitions.actions.jobs import delete_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.limits import CHUNK
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import connect_sync

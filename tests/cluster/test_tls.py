@@ -7,7 +7,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from leaseforge.model.jobs import Durability
+from leaseforge.model.job_request import Durability
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_cli.commands.acl import user_rules

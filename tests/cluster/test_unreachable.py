@@ -7,7 +7,7 @@ import pytest
 
 from leaseforge.core.queries.jobs import job_call
 from leaseforge.core.queries.queues import list_queue_names
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.errors import StoreUnavailable, StoreUnsuitable
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect

@@ -6,7 +6,7 @@ import pytest
 
 from leaseforge import AsyncClient, Client
 from leaseforge.core.queries.find_queues import find_queues_call, find_queues_with
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from tests.cluster.redis_cluster import OwnCluster
 from tests.cluster.topologies import sentinel_topology
 from tests.engine.client.conftest import Either

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from leaseforge import AsyncClient, Continue, task
-from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import waiter_channel
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge_worker.demo.tasks import TASKS

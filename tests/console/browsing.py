@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import httpx
 
-from leaseforge_console.live import find_regions
+from leaseforge_console.web.live import find_regions
 
 _TOKEN = re.compile(r'name="_csrf" value="([0-9a-f]+)"')
 _TAGS = re.compile(r"<(script|style|svg|template)\b.*?</\1>|<[^>]+>", re.DOTALL)

@@ -12,15 +12,17 @@ from urllib.parse import parse_qsl, urlencode
 import httpx
 from msgspec.structs import replace
 
-from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.core.transitions.steps import save_step_call
-from leaseforge.core.transitions.worker import Outcome, exchange_call, log_call, progress_call
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.claim.leases import log_call, progress_call
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.steps.calls import save_step_call
 from leaseforge.features.schedules.actions import save_schedule
 from leaseforge.features.workers.crashes import record_crash
 from leaseforge.features.workers.model import WorkerState
 from leaseforge.features.workers.registration import register_worker
-from leaseforge.model.jobs import ResultCode
 from leaseforge.model.schedule import Schedule
+from leaseforge.model.states import ResultCode
 from leaseforge.model.steps import StepError, StepKind, Wait
 from leaseforge.model.trace_context import is_tracestate
 from leaseforge.model.validation import new_job

@@ -7,7 +7,10 @@ from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.statistics.history import Point, Throughput
 from leaseforge.features.workers.model import ReportedJob, WorkerInfo, WorkerState
 from leaseforge.features.workers.versions import current_version
-from leaseforge.model.jobs import Attempt, ErrorGroup, Job, JobError, JobState, Options
+from leaseforge.model.error_group import ErrorGroup
+from leaseforge.model.job_request import AttemptLimits
+from leaseforge.model.jobs import Attempt, Job, JobError
+from leaseforge.model.states import JobState
 from leaseforge_control.live.snapshot import Snapshot
 
 NOW = datetime(2026, 11, 29, 4, 0, tzinfo=UTC)
@@ -75,7 +78,7 @@ def job(state: JobState = JobState.READY, **fields: Any) -> Job:
         "recoveries": 0,
         "replays": 0,
         "releases": 0,
-        "options": Options(),
+        "options": AttemptLimits(),
         "created_at": ago(300),
         "scheduled_at": None,
         "ready_at": ago(300),

@@ -8,13 +8,13 @@ import pytest
 
 from leaseforge import task
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.features.schedules.actions import get_schedule, save_schedule
 from leaseforge.features.workers.task_info import publish_payload_schemas
 from leaseforge.model.schedule import Schedule
 from leaseforge.model.validation import new_job
+from leaseforge_console.formatting.task_defaults import TaskDefaults
 from leaseforge_console.schedules.form import ScheduleForm
-from leaseforge_console.task_defaults import TaskDefaults
 from tests.console.browsing import hidden_fields, words
 from tests.console.job_detail.test_edit import die, edit, send, typed_in
 from tests.support.published_tasks import disable_catalog_caches, publish

@@ -5,9 +5,9 @@ from collections import defaultdict
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import delete_job
-from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.core.transitions.actions.jobs import delete_job
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.model.validation import new_job
 from tests.api.support import expire_jobs
 from tests.console.browsing import live_regions, words

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from tests.console.browsing import live_regions
 from tests.support.live_queue import LiveQueue
 

@@ -12,10 +12,10 @@ from litestar import Litestar
 
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
-from leaseforge_console.live import find_regions
+from leaseforge_console.web.live import find_regions
 from tests.console.browsing import Visitor
 from tests.console.furnished import Texts, furnish, walk
-from tests.console.test_stream import opened
+from tests.console.web.test_stream import opened
 
 CORPUS = {
     "script": "<script>alert(1)</script>",

@@ -6,10 +6,10 @@ from html import unescape
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.journal_setting import enable_journal
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.journal.migrate import migrate
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job

@@ -4,8 +4,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.model.validation import new_job
 from leaseforge_auth.access.permissions import Role

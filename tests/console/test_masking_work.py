@@ -7,11 +7,11 @@ import pytest
 import sentry_sdk  # noqa: F401 - the masking reads its options
 
 from leaseforge.common import redaction
-from leaseforge.model.json_depth import MAX_JSON_DEPTH
 from leaseforge.observability.sentry_masking import mask_event
+from leaseforge.values.json_depth import MAX_JSON_DEPTH
+from leaseforge_console.formatting.payloads import show
 from leaseforge_console.job_detail.downloads import as_file
 from leaseforge_console.job_detail.json_text import restored, with_markers
-from leaseforge_console.payloads import show
 from leaseforge_control.copied_masks import check_no_copied_mask, has_copied_mask
 from leaseforge_control.masking import shown
 

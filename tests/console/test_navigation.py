@@ -5,7 +5,7 @@ import re
 import pytest
 
 from leaseforge_auth.access.permissions import Role
-from leaseforge_console.layout import SIDEBAR
+from leaseforge_console.web.layout import SIDEBAR
 from tests.control.actions.limited import limit_root
 
 

@@ -10,14 +10,14 @@ import pytest
 from leaseforge import Schedule
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.features.schedules.actions import get_schedule, list_schedules, save_schedule, skip_next_run
 from leaseforge.features.workers.registration import command_worker, register_worker
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import create_account, delete_account
-from leaseforge_console import pauses
+from leaseforge_console.web import pauses
 from leaseforge_control.incidents.store import get_incident
 from tests.api.support import worker_report
 from tests.console.browsing import hidden_fields, words

@@ -4,12 +4,12 @@ from typing import Any
 import pytest
 
 from leaseforge.core.queries.queues import list_queue_names
-from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
-from leaseforge_console.filters import NOTHING
+from leaseforge_console.formatting.filters import NOTHING
 from leaseforge_console.queues import views
 from tests.api.support import claim_job, kill_job, report_worker
 from tests.console.browsing import Visitor, words

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from leaseforge_console.assets import asset_dir
+from leaseforge_console.web.assets import asset_dir
 
 TEMPLATES = asset_dir("templates")
 NAMES = sorted(path.relative_to(TEMPLATES).as_posix() for path in TEMPLATES.rglob("*.html"))

@@ -15,12 +15,12 @@ import pytest
 from litestar import Litestar
 
 from leaseforge.core.queries.jobs import list_jobs
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.queue_actions import configure_queue
-from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.core.transitions.actions.queues import configure_queue
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.features.bulk.actions import list_operations
 from leaseforge.features.bulk.calls import keep_call
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role

@@ -29,7 +29,7 @@ ALLOWED = {
     # Reads renewed certificates. tests/cluster/redis_py tries it.
     "engine/leaseforge/store/connections.py: _connect",
     # Marks the blocks of a TestCase. That file also wraps methods of the connection. commit_checks.py tests both.
-    "engine/leaseforge/transactions/django_transactions.py: _from_testcase",
+    "engine/leaseforge/django/transactions.py: _from_testcase",
     # Attributes of our own Context, which are private only to the authors of tasks.
     "engine/leaseforge/tasks/current.py: _claimed",
     "engine/leaseforge/tasks/current.py: _registry",

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from leaseforge.features.migrations.conversion import SCRIPTS as MIGRATIONS
-from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import QUEUE_KEYS, SYSTEM, queue_key
+from leaseforge.model.states import JobState
 from leaseforge.store.permissions import reader_permissions
 from leaseforge.store.scripts import SCRIPTS, Header, ScriptLibrary, parse_header
 from leaseforge_auth.scripts import SCRIPTS as AUTH

@@ -18,7 +18,7 @@ from leaseforge import Client, Worker
 from leaseforge.client.default import redirect_to
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.features.workers.queries import list_workers
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_worker.loader import load_tasks
 from tests.support import Process, eventually_sync, free_port

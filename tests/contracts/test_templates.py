@@ -5,9 +5,9 @@ import re
 import pytest
 from jinja2 import nodes
 
-from leaseforge_console.assets import StaticFiles, asset_dir
 from leaseforge_console.settings import ConsoleSettings
-from leaseforge_console.templating import environment
+from leaseforge_console.web.assets import StaticFiles, asset_dir
+from leaseforge_console.web.templating import environment
 
 TEMPLATES = asset_dir("templates")
 STATIC = asset_dir("static")

@@ -20,7 +20,7 @@ import pytest
 
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.model.errors import QueueNotFound
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode
 from tests.api.conftest import PASSWORD, SECRET

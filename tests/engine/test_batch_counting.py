@@ -6,16 +6,18 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.batch_reports import report_batches
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, promote_job, restore_job, retry_job
-from leaseforge.core.transitions.queue_actions import purge_queue
-from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, promote_job, restore_job, retry_job
+from leaseforge.core.transitions.actions.queues import purge_queue
+from leaseforge.core.transitions.outbox.batch_reports import report_batches
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.features.batches.producer import add_to_batch, create_batch
 from leaseforge.features.journal.changes import read_records, restore_jobs
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, BatchOver, IdempotencyConflict
-from leaseforge.model.jobs import JobState, Members, NewJob
+from leaseforge.model.job_request import NewJob
+from leaseforge.model.jobs import Members
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
 

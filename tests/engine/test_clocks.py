@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from tests.support.live_queue import LiveQueue
 
 DAY_S = 86_400

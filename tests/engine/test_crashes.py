@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from leaseforge.core.queries.queues import list_queue_names
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, requeue_job, retry_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, requeue_job, retry_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call, Plan
 from leaseforge.store.sync_store import connect_sync
@@ -31,7 +31,7 @@ def die_after(live_queue: LiveQueue, plan: Plan[Any], calls: int) -> bool:
             step = next(plan)
             while done < calls:
                 parts = [step] if isinstance(step, Call) else list(step.calls)  # type: ignore[union-attr]  # a batch
-                answers = [live_queue.run(replace(part, registers="")) for part in parts]
+                answers = [live_queue.run(replace(part, cache_key="")) for part in parts]
                 done += 1
                 step = plan.send(answers[0] if isinstance(step, Call) else answers)
         except StopIteration:

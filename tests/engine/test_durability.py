@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from leaseforge.client import Client
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.features.embedded.server import EmbeddedServer
 from leaseforge.model.errors import ReplicasUnavailable
 from leaseforge.store.sync_store import connect_sync

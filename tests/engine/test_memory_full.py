@@ -8,17 +8,17 @@ import pytest
 from leaseforge.client import Client
 from leaseforge.core.queries.jobs import get_job, list_jobs
 from leaseforge.core.queries.queues import get_queue, list_queues
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.follow_ups import ForwardResult, forward_follow_ups
-from leaseforge.core.transitions.job_actions import delete_job, retry_job
-from leaseforge.core.transitions.queue_actions import pause_queue, purge_queue, resume_queue
-from leaseforge.core.transitions.steps import decide_step, signal_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import delete_job, retry_job
+from leaseforge.core.transitions.actions.queues import pause_queue, purge_queue, resume_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.outbox.follow_ups import ForwardResult, forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.steps.calls import decide_step, signal_job
 from leaseforge.features.statistics.history import get_throughput
 from leaseforge.features.workers.queries import list_workers
 from leaseforge.features.workers.registration import deregister_worker, register_worker
 from leaseforge.model.errors import StoreFull
-from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge.store.scripts import SCRIPTS

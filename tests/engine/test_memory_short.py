@@ -7,17 +7,18 @@ from structlog.testing import capture_logs
 
 from leaseforge import Client, Steps, Worker, task
 from leaseforge.core.queries.jobs import get_job_log
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.job_actions import delete_job
-from leaseforge.core.transitions.journal_setting import enable_journal
-from leaseforge.core.transitions.queue_actions import configure_queue
-from leaseforge.core.transitions.steps import signal_job
-from leaseforge.core.transitions.trimming import NOTHING_DROPPED, trim_all
-from leaseforge.core.transitions.worker import Outcome, progress_call
+from leaseforge.core.transitions.actions.jobs import delete_job
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.queues import configure_queue
+from leaseforge.core.transitions.claim.leases import progress_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.steps.calls import signal_job
+from leaseforge.core.transitions.sweep.trimming import NOTHING_DROPPED, trim_all
 from leaseforge.features.journal.changes import read_changes, trim_changes
 from leaseforge.model.errors import StoreFull
-from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.model.validation import new_job
 from tests.engine.test_memory_full import full_server  # noqa: F401
 from tests.support.audit import differences

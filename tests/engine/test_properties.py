@@ -8,12 +8,12 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from leaseforge.common.text import truncate
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.queue_actions import pause_queue, resume_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.queues import pause_queue, resume_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model import limits
 from leaseforge.model.claim import Claim
-from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.model.validation import new_job
 from tests.support import Databases
 from tests.support.live_queue import LiveQueue

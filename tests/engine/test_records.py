@@ -8,8 +8,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from leaseforge.model.decoding import datetime_or_none, int_or_zero, read_fields, read_job, read_tags
-from leaseforge.model.jobs import JobError, JobState
+from leaseforge.model.jobs import JobError
+from leaseforge.model.records import datetime_or_none, int_or_zero, read_fields, read_job, read_tags
+from leaseforge.model.states import JobState
 
 NAMES = ["state", "priority", "attempts", "releases", "options", "created_at", "due_at", "finished_at"]
 NAMES += ["error", "error_kind", "tags", "token", "rev"]

@@ -1,6 +1,6 @@
 """What was once wrong and found by exploring (tests/model), each as the shortest way there."""
 
-from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.states import JobState, ResultCode
 from tests.support.live_queue import LiveQueue
 
 

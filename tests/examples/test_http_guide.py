@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from leaseforge import Client, Worker
-from leaseforge.core.queries.task_catalog import read_recent_catalog
+from leaseforge.core.catalog.task_catalog import read_recent_catalog
 from tests.support import eventually_sync
 from tests.support.docs import run_python, sources
 from tests.support.programs import find_program

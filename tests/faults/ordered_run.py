@@ -5,7 +5,7 @@ import random
 import signal
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.model.jobs import ENDED, JobState
+from leaseforge.model.states import ENDED, JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.faults.workers import Crew

@@ -8,7 +8,7 @@ from uuid import uuid4
 
 from leaseforge.client import Client
 from leaseforge.model.errors import LeaseforgeError, StoreUnavailable
-from leaseforge.model.jobs import NewJob
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.validation import new_job
 
 

@@ -6,8 +6,10 @@ from typing import Any
 import pytest
 import redis
 
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call, sweep_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.core.transitions.sweep.calls import sweep_call
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
 from tests.faults.audit import audit, violations

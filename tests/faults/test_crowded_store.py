@@ -8,8 +8,8 @@ from collections.abc import Callable
 import pytest
 
 from leaseforge.core.queries.jobs import get_job, job_call
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import cancel_job, retry_job
+from leaseforge.core.transitions.actions.jobs import cancel_job, retry_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect

@@ -6,10 +6,10 @@ from typing import Any
 
 import redis
 
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.queue_actions import pause_queue, resume_queue
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.actions.jobs import cancel_job
+from leaseforge.core.transitions.actions.queues import pause_queue, resume_queue
 from leaseforge.model.keys import QUEUE_KEYS, queue_key, system_key
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.faults.audit import audit

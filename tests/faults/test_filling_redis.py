@@ -5,7 +5,7 @@ import time
 import pytest
 
 from leaseforge import Client, JobState
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.features.journal.lag import read_journal_lag
 from leaseforge.model.validation import new_job
 from tests.cluster.redis_cluster import running_cluster

@@ -5,10 +5,10 @@ from collections.abc import Callable
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.actions.queues import configure_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.errors import StoreFull
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from tests.faults.ledger import Ledger

@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from leaseforge.model.jobs import NewJob
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.faults.audit import audit

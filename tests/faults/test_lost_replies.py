@@ -9,7 +9,7 @@ from collections import Counter
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
 from leaseforge.tasks.context import Context

@@ -11,8 +11,8 @@ from itertools import accumulate, pairwise
 import pytest
 from redis import WatchError
 
-from leaseforge.core.transitions.enqueue import enqueue_call, register_queue
-from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.actions.queues import configure_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_call, register_queue
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
 from tests.faults.workers import Crew

@@ -14,10 +14,11 @@ from uuid import uuid4
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, requeue_job, retry_job
-from leaseforge.core.transitions.queue_actions import pause_queue, purge_queue, resume_queue
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, requeue_job, retry_job
+from leaseforge.core.transitions.actions.queues import pause_queue, purge_queue, resume_queue
 from leaseforge.model.errors import InvalidTransition, JobNotFound
-from leaseforge.model.jobs import JobState, NewJob, ResultCode
+from leaseforge.model.job_request import NewJob
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Plan

@@ -1,6 +1,6 @@
 """Only one worker knows when a rate allows the next job. The queue must not pause when that worker stops."""
 
-from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.actions.queues import configure_queue
 from leaseforge.model.keys import queue_key
 from tests.support.raw_client import raw_client
 from tests.worker.workers import ended, enqueue, many

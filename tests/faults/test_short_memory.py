@@ -6,7 +6,7 @@ import re
 import subprocess
 import sys
 
-from leaseforge.core.transitions.queue_actions import pause_queue, resume_queue
+from leaseforge.core.transitions.actions.queues import pause_queue, resume_queue
 from tests.faults.site import a_site
 from tests.releases.add import checkout
 from tests.releases.dumps import LATEST

@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from leaseforge.core.transitions.queue_actions import pause_queue, resume_queue
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.actions.queues import pause_queue, resume_queue
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
 from leaseforge_cli.exit_codes import ExitCode

@@ -6,8 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.core.transitions.worker import Outcome, Settlement, SweepResult, exchange_call, sweep_call
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.core.transitions.sweep.calls import SweepResult, sweep_call
 from leaseforge.store.async_store import Store
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from tests.faults.audit import audit

@@ -10,7 +10,7 @@ import pytest
 
 from bench.scale.requests import console_client
 from leaseforge import AsyncClient, AsyncSteps, Client, JobState, StoreUnavailable, named_job, task
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.features.journal.reconcile import reconcile
 from leaseforge.model.limits import (
     LARGE_VALUE_BYTES,

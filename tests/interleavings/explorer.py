@@ -155,7 +155,7 @@ def _carry_out(
             try:
                 # Every flow is a program of its own: none knows an answer from what another asked.
                 what = turn.what
-                answer = store.run(replace(what, registers="")) if isinstance(what, Call) else what()
+                answer = store.run(replace(what, cache_key="")) if isinstance(what, Call) else what()
             except LeaseforgeError as error:
                 run.turns.append((names[flow], turn.name, error))
                 advance(flow, lambda error=error: coroutine.throw(error))  # type: ignore[misc]  # noqa: B023 - called at once

@@ -2,7 +2,9 @@
 
 from typing import Any
 
-from leaseforge.core.transitions.worker import ExchangeResult, Outcome, Settlement, exchange_call, renew_call
+from leaseforge.core.transitions.claim.exchange import ExchangeResult, exchange_call
+from leaseforge.core.transitions.claim.leases import renew_call
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.model.claim import Claim
 from tests.interleavings.explorer import TurnStore
 from tests.support.live_queue import LEASE_MS, settlement

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from tests.interleavings.explorer import Flow, Run, explore
 from tests.support.audit import audit_all
 from tests.support.live_queue import LiveQueue

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import delete_job
-from leaseforge.core.transitions.queue_actions import pause_call, resume_call
+from leaseforge.core.transitions.actions.jobs import delete_job
+from leaseforge.core.transitions.actions.queues import pause_call, resume_call
 from tests.interleavings.explorer import TurnStore, explore
 from tests.interleavings.races import Race, job_number
 from tests.support.live_queue import LiveQueue

@@ -1,6 +1,6 @@
 """The two lanes of a worker: their claims may arrive in any order, and either reply may be lost."""
 
-from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
 from tests.interleavings.explorer import Flow, Run, TurnStore
 from tests.interleavings.races import Race, job_number
 from tests.support.live_queue import LEASE_MS, LiveQueue

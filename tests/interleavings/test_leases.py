@@ -4,8 +4,10 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.worker import Outcome, exchange_call, sweep_call
-from leaseforge.model.jobs import ResultCode
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.sweep.calls import sweep_call
+from leaseforge.model.states import ResultCode
 from tests.interleavings.explorer import Run, TurnStore
 from tests.interleavings.flow_worker import FlowWorker
 from tests.interleavings.races import Race, job_number

@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, requeue_job, retry_job
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue, purge_queue, resume_queue
-from leaseforge.core.transitions.worker import Outcome
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, requeue_job, retry_job
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue, purge_queue, resume_queue
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.model.states import JobState
 from tests.interleavings.explorer import Run, TurnStore
 from tests.interleavings.flow_worker import FlowWorker
 from tests.interleavings.races import Race, job_number

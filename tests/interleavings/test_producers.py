@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import delete_job, retry_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import delete_job, retry_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.validation import new_job
 from tests.interleavings.explorer import Run, TurnStore
 from tests.interleavings.flow_worker import FlowWorker

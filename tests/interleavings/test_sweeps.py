@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job
-from leaseforge.core.transitions.worker import sweep_call
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.sweep.calls import sweep_call
 from leaseforge.features.statistics.history import get_throughput, roll_up_all
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from tests.interleavings.explorer import Run, TurnStore
 from tests.interleavings.flow_worker import FlowWorker

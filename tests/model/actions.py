@@ -9,8 +9,8 @@ from typing import Any, Literal
 
 from hypothesis import strategies as st
 
-from leaseforge.core.transitions.worker import Outcome
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.model.states import JobState
 from tests.model.clockwork import GRID_MS
 
 LINE, SIDE, NOWHERE = "line", "side", "sys"

@@ -7,7 +7,7 @@ from typing import Any
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.job_actions import (
+from leaseforge.core.transitions.actions.jobs import (
     DeleteOptions,
     cancel_job,
     delete_job,
@@ -19,12 +19,12 @@ from leaseforge.core.transitions.job_actions import (
     restore_job,
     retry_job,
 )
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue, purge_queue, resume_queue
-from leaseforge.core.transitions.worker import sweep_call
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue, purge_queue, resume_queue
+from leaseforge.core.transitions.sweep.calls import sweep_call
 from leaseforge.model.errors import QueueNotFound
-from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
 from leaseforge.model.limits import MAX_LEASE_MS
+from leaseforge.model.states import JobState
 from tests.model import actions, queue_model
 from tests.model.actions import APT, LEASES_MS, LINE, Action
 from tests.model.clockwork import GRID_MS, LostStep

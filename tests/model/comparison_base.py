@@ -7,11 +7,12 @@ from datetime import UTC, datetime, timedelta
 from hashlib import md5
 from typing import Any
 
-from leaseforge.core.transitions.enqueue import register_queue
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
+from leaseforge.core.transitions.enqueue.calls import register_queue
 from leaseforge.model.errors import InvalidTransition, JobNotFound, QueueNotFound, UniqueKeyTaken
-from leaseforge.model.jobs import JobState, NewJob
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
 from tests.model.actions import LINE, SIDE, Action, Order

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from tests.model.clockwork import GRID_MS, Entry
 from tests.support.audit import MEMORY_CHECKS, PARTS, Snapshot
 

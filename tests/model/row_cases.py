@@ -5,8 +5,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import (
+from leaseforge.core.transitions.actions.jobs import (
     DeleteOptions,
     cancel_job,
     delete_job,
@@ -16,8 +15,10 @@ from leaseforge.core.transitions.job_actions import (
     restore_job,
     retry_job,
 )
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
-from leaseforge.core.transitions.worker import Outcome, Settlement, progress_call, renew_call
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue
+from leaseforge.core.transitions.claim.leases import progress_call, renew_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.retry_policy import Continue, revision_of

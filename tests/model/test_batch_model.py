@@ -11,10 +11,11 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.batches.producer import create_batch
-from leaseforge.model.jobs import Members, NewJob
+from leaseforge.model.job_request import NewJob
+from leaseforge.model.jobs import Members
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call, Plan
 from tests.support.live_queue import LiveQueue

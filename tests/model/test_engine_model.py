@@ -13,7 +13,7 @@ import pytest
 from hypothesis import HealthCheck, seed, settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model import limits
 from leaseforge.store import call
 from leaseforge.store.scripts import SCRIPTS, ScriptLibrary

@@ -6,11 +6,12 @@ from contextlib import suppress
 
 import pytest
 
-from leaseforge.core.transitions import job_actions, queue_actions
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions import jobs as job_actions
+from leaseforge.core.transitions.actions import queues as queue_actions
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import InvalidTransition, JobNotFound
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from tests.support.audit import audit_all
 from tests.support.live_queue import LiveQueue, replies_lost
 

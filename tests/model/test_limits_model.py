@@ -6,9 +6,10 @@ from dataclasses import dataclass
 import pytest
 
 from leaseforge import named_job
-from leaseforge.core.transitions import job_actions, queue_actions
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions import jobs as job_actions
+from leaseforge.core.transitions.actions import queues as queue_actions
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from tests.support.audit import audit_all
 from tests.support.live_queue import LiveQueue, replies_lost
 

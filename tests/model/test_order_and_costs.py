@@ -8,8 +8,9 @@ from contextlib import suppress
 
 import pytest
 
-from leaseforge.core.transitions import job_actions, queue_actions
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions import jobs as job_actions
+from leaseforge.core.transitions.actions import queues as queue_actions
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.bulk.model import BulkChange
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from tests.support.audit import TERMINAL, audit_all

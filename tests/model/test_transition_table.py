@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.features.journal.changes import read_changes
 from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
 from tests.model.row_cases import RowCase

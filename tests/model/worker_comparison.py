@@ -4,21 +4,16 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.follow_ups import FORWARDED_KEY_MS, ForwardResult, forward_follow_ups
-from leaseforge.core.transitions.trimming import trim_call
-from leaseforge.core.transitions.worker import (
-    ExchangeResult,
-    Outcome,
-    Settlement,
-    exchange_call,
-    log_call,
-    progress_call,
-    renew_call,
-)
+from leaseforge.core.transitions.claim.exchange import ExchangeResult, exchange_call
+from leaseforge.core.transitions.claim.leases import log_call, progress_call, renew_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.outbox.follow_ups import FORWARDED_KEY_MS, ForwardResult, forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.core.transitions.sweep.trimming import trim_call
 from leaseforge.model.errors import StoreFull
-from leaseforge.model.jobs import NewJob, ResultCode
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.retry_policy import Continue, revision_of
+from leaseforge.model.states import ResultCode
 from leaseforge.store.call import Call
 from tests.model import actions, attempt_model
 from tests.model.actions import NOWHERE, Ending, Whose

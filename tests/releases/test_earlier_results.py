@@ -5,7 +5,7 @@ from urllib.parse import parse_qs, urlencode
 import pytest
 
 from leaseforge import Client, PermanentFailure, Retry
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.django.results import to_errors
 from leaseforge.model.errors import JobFailed, JobNotFound
 from leaseforge.model.query import parse_query, parse_stored_query

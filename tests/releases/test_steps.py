@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
 from leaseforge.features.bulk.fields import operation_from
 from leaseforge.features.bulk.model import BulkGroup
 from leaseforge.features.migrations import runner

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 from redis.exceptions import NoPermissionError
 
 from leaseforge import Client, Schedule, StepNotFound
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model import keys
 from leaseforge.model.errors import ErrorGroupNotFound, JobNotFound, StoreError
 from leaseforge.model.validation import new_job

@@ -9,8 +9,8 @@ from functools import partial
 from typing import NamedTuple
 
 from leaseforge import task
-from leaseforge.core.transitions.enqueue import enqueue_call
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_call
 from leaseforge.model.validation import new_job
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.loop import LANES

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.model.jobs import JobState, NewJob
+from leaseforge.model.job_request import NewJob
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from tests.faults.audit import audit
 from tests.faults.ledger import Ledger

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from tests.faults.workers import metric
 from tests.support.leaseforge_processes import start_worker

@@ -6,9 +6,10 @@ from statistics import linear_regression
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.queue_actions import configure_queue
-from leaseforge.model.jobs import JobState, NewJob
+from leaseforge.core.transitions.actions.queues import configure_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.model.job_request import NewJob
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from tests.support.leaseforge_processes import start_worker
 from tests.support.live_queue import LiveQueue

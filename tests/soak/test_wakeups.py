@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from bench.harness.measuring import count_requests
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import sweep_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.sweep.calls import sweep_call
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
 from tests.support.processes import StartProcess

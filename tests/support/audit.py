@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, fields
 from typing import Any
 
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 
 STATES = tuple(str(state) for state in JobState)
 TERMINAL = frozenset({"completed", "dead", "cancelled", "deleted"})

@@ -10,9 +10,10 @@ from typing import Any
 from leaseforge import Client, JobRef, JobState, Members, NewJob, named_job
 from leaseforge.client.operations import Operations
 from leaseforge.core.queries.jobs import list_jobs
-from leaseforge.core.transitions.enqueue import register_queue
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import register_queue
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.model.claim import Claim
 from leaseforge.store.call import Call, Pause, Plan
 

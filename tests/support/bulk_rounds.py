@@ -6,7 +6,7 @@ from itertools import count
 from typing import Any
 from uuid import uuid4
 
-from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.actions.queues import configure_queue
 from leaseforge.features.bulk.actions import create_operation, get_operation, run_operation
 from leaseforge.features.bulk.calls import LEADER_ROLE, save_progress_call
 from leaseforge.features.bulk.fields import count_fields, found_fields

@@ -14,27 +14,21 @@ from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.jobs import Page, get_job, get_job_log, list_jobs
 from leaseforge.core.queries.queues import QueueInfo, get_queue
 from leaseforge.core.queries.steps import list_approvals, list_steps
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, promote_job, requeue_job, retry_job
-from leaseforge.core.transitions.queue_actions import (
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, promote_job, requeue_job, retry_job
+from leaseforge.core.transitions.actions.queues import (
     configure_queue,
     pause_queue,
     purge_dead_jobs,
     purge_queue,
     resume_queue,
 )
-from leaseforge.core.transitions.steps import decide_step, load_steps_call, save_step_call, signal_job, skip_step
-from leaseforge.core.transitions.worker import (
-    ExchangeResult,
-    Outcome,
-    Settlement,
-    exchange_call,
-    log_call,
-    progress_call,
-    renew_call,
-    sweep_call,
-)
+from leaseforge.core.transitions.claim.exchange import ExchangeResult, exchange_call
+from leaseforge.core.transitions.claim.leases import log_call, progress_call, renew_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.core.transitions.steps.calls import decide_step, load_steps_call, save_step_call, signal_job, skip_step
+from leaseforge.core.transitions.sweep.calls import sweep_call
 from leaseforge.features.search.counts import count_jobs
 from leaseforge.features.search.find import find_jobs
 from leaseforge.features.statistics.history import SERIES, get_throughput
@@ -43,8 +37,10 @@ from leaseforge.features.workers.queries import get_worker, list_workers
 from leaseforge.features.workers.registration import command_worker, deregister_worker, register_worker
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import LeaseforgeError, StoreError
-from leaseforge.model.jobs import Job, JobState, NewJob, Parent
+from leaseforge.model.job_request import NewJob, Parent
+from leaseforge.model.jobs import Job
 from leaseforge.model.query import parse_query
+from leaseforge.model.states import JobState
 from leaseforge.model.steps import Child, StepKind, Wait
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Plan

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
-from leaseforge.core.transitions.enqueue import store_jobs
+from leaseforge.core.transitions.enqueue.calls import store_jobs
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Plan
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import httpx
 
-from leaseforge.core.queries.task_catalog import REUSE_S
+from leaseforge.core.catalog.task_catalog import REUSE_S
 from leaseforge.model.keys import system_key
 from tests.support.ports import free_port
 from tests.support.processes import Process, StartProcess

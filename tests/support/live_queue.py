@@ -7,20 +7,16 @@ from typing import Any, Self, cast
 
 from leaseforge.core.queries.jobs import get_job, list_jobs
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.worker import (
-    ExchangeResult,
-    Outcome,
-    Settlement,
-    SweepResult,
-    exchange_call,
-    renew_call,
-    sweep_call,
-)
+from leaseforge.core.transitions.claim.exchange import ExchangeResult, exchange_call
+from leaseforge.core.transitions.claim.leases import renew_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.core.transitions.sweep.calls import SweepResult, sweep_call
 from leaseforge.model import limits
 from leaseforge.model.claim import Claim
-from leaseforge.model.jobs import Job, JobState, ResultCode
+from leaseforge.model.jobs import Job
 from leaseforge.model.keys import queue_key
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.model.steps import StepKind, Wait
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call, Plan, script_call

@@ -3,9 +3,10 @@
 from collections.abc import Sequence
 from typing import Any
 
-from leaseforge.core.transitions.worker import Outcome, log_call
+from leaseforge.core.transitions.claim.leases import log_call
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.claim import Claim
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from tests.support.audit import MEMORY_CHECKS
 from tests.support.live_queue import LiveQueue, settlement
 

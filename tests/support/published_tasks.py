@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.queries import task_catalog
+from leaseforge.core.catalog import task_catalog
 from leaseforge.model.payload_shape import read_shape
 from leaseforge.tasks.by_name import describe_task
 from leaseforge_control.jobs.enqueuer import Enqueuer

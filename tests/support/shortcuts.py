@@ -18,7 +18,7 @@ from litestar.routes import HTTPRoute
 from litestar.utils.signature import ParsedSignature
 
 from leaseforge_auth.accounts import passwords
-from leaseforge_console import templating
+from leaseforge_console.web import templating
 
 REAL_HASH_COST = {"TIME_COST": passwords.TIME_COST, "MEMORY_COST_KIB": passwords.MEMORY_COST_KIB}
 

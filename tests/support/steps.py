@@ -7,13 +7,13 @@ from typing import Any
 import msgspec
 
 from leaseforge.core.queries.steps import list_steps
-from leaseforge.core.transitions.child_pages import load_large_steps, stage_children
-from leaseforge.core.transitions.steps import load_steps_call, save_step_call
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.steps.calls import load_steps_call, save_step_call
+from leaseforge.core.transitions.steps.child_pages import load_large_steps, stage_children
 from leaseforge.model.claim import Claim
-from leaseforge.model.job_request import NO_PAYLOAD
-from leaseforge.model.jobs import NewJob, Parent, ResultCode
+from leaseforge.model.job_request import NO_PAYLOAD, NewJob, Parent
 from leaseforge.model.retry_policy import Continue, revision_of
+from leaseforge.model.states import ResultCode
 from leaseforge.model.steps import Child, Step, StepError, StepKind, StoredSteps, Wait
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue, replies_lost

@@ -4,14 +4,14 @@ from collections.abc import Iterable
 
 from leaseforge.features.streams.calls import Batch, write_stream_call
 from leaseforge.model.claim import Claim
-from leaseforge.model.jobs import ResultCode
-from leaseforge.model.streams import StreamEvent, encode_event, encode_value
+from leaseforge.model.states import ResultCode
+from leaseforge.model.streams import StreamEvent, encode_emitted, encode_event
 from leaseforge.store.call import Call
 
 
 def emit_call(job: Claim, *values: object, first: int = 1, step: str = "") -> Call[list[ResultCode]]:
     """One batch, numbered from `first`. The first batch of an attempt begins with `start`."""
-    events = [encode_event(step)] * (first == 1) + [encode_event(step, encode_value(value)) for value in values]
+    events = [encode_event(step)] * (first == 1) + [encode_event(step, encode_emitted(value)) for value in values]
     batch = Batch(first + len(events) - 1, b"[%b]" % b",".join(events))
     return write_stream_call(job.queue, [(job.id, job.token, batch)])
 

@@ -6,9 +6,10 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from leaseforge.common.redis_url import parse_redis_url
-from leaseforge.core.transitions.worker import ExchangeResult
+from leaseforge.core.transitions.claim.exchange import ExchangeResult
 from leaseforge.model.claim import Claim
-from leaseforge.model.jobs import JobState, Options, ResultCode
+from leaseforge.model.job_request import AttemptLimits
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.store.call import Call
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
@@ -37,7 +38,7 @@ def claimed(
     *,
     payload: bytes = b"null",
     queue: str = "default",
-    options: Options | None = None,
+    options: AttemptLimits | None = None,
     **facts: Any,
 ) -> Claim:
     """A claimed job with an id and a token nobody had before."""
@@ -55,7 +56,7 @@ def claimed(
         "recoveries": 0,
         "replays": 0,
         "priority": 0,
-        "options": options or Options.decode(None),
+        "options": options or AttemptLimits.decode(None),
         "created_at_ms": 1_700_000_000_000,
         "ready_at_ms": 1_700_000_000_500,
         "tags": (),

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from leaseforge.core.transitions.worker import Settlement
-from leaseforge.model.jobs import Options
+from leaseforge.core.transitions.settle.settlements import Settlement
+from leaseforge.model.job_request import AttemptLimits
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.registry import Registry
 from leaseforge.testing.memory_steps import MemorySteps
@@ -59,7 +59,9 @@ class Runner:
     def _count_exhausted(self) -> None:
         self.slots_exhausted += 1
 
-    def start(self, type: str, payload: bytes = b"null", options: Options | None = None, **facts: Any) -> ClaimedJob:
+    def start(
+        self, type: str, payload: bytes = b"null", options: AttemptLimits | None = None, **facts: Any
+    ) -> ClaimedJob:
         job = claimed_job(self.clock, claimed(type, payload=payload, options=options, **facts))
         self.attempts.run(job)
         return job

@@ -8,13 +8,13 @@ from datetime import datetime
 import pytest
 
 from leaseforge import Client, Worker, task
-from leaseforge.core.transitions.job_actions import cancel_job, restart_job
+from leaseforge.core.transitions.actions.jobs import cancel_job, restart_job
 from leaseforge.features.workers.stacks import StackStatus, fetch_stack
 from leaseforge.features.workers.stopping import StopState, get_stop_state
 from leaseforge.features.workers.task_info import publish_task_defaults
 from leaseforge.model.errors import WorkerStuck
-from leaseforge.model.jobs import JobState
 from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge_worker.demo.tasks import TASKS as DEMO
 from leaseforge_worker.running import stopping

@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from leaseforge import Client, Context, Steps, Worker, named_job, task
-from leaseforge.core.queries.task_catalog import read_recent_catalog
+from leaseforge.core.catalog.task_catalog import read_recent_catalog
 from leaseforge.model.task_options import VersionState
 from tests.support import eventually_sync
 from tests.support.published_tasks import publish

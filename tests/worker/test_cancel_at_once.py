@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from leaseforge import AsyncClient, AsyncSteps, task
-from leaseforge.core.transitions.steps import skip_step
+from leaseforge.core.transitions.steps.calls import skip_step
 from leaseforge.model.keys import waiter_channel
 from leaseforge.store import subscriptions
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs

@@ -12,8 +12,8 @@ from pydantic import BaseModel, Field
 from leaseforge import AsyncClient, Client, JobFailed, PermanentFailure, Steps, current_context, named_job, task
 from leaseforge.model.steps import Child
 from leaseforge.model.validation import new_job
-from leaseforge.tasks.child_matching import ChildJobs
-from leaseforge.tasks.step_children import open_wait
+from leaseforge.steps.child_matching import ChildJobs
+from leaseforge.steps.children import open_wait
 from leaseforge.testing import run_task
 from leaseforge.testing.task_runner import build_claim
 from tests.support.leaseforge_processes import start_worker

@@ -10,8 +10,8 @@ import pytest
 from pydantic import BaseModel, field_validator
 
 from leaseforge import Client, Continue, Steps, TaskError, Worker, task
-from leaseforge.core.transitions import messages
-from leaseforge.core.transitions.children import check_children
+from leaseforge.core.transitions.outbox import messages
+from leaseforge.core.transitions.steps.children import check_children
 from leaseforge.testing import EagerClient, run_task
 from tests.support.live_queue import LiveQueue
 

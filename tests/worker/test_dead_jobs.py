@@ -15,9 +15,11 @@ import structlog
 from structlog.testing import capture_logs
 
 from leaseforge import Context, task
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call, sweep_call
-from leaseforge.model.jobs import ResultCode
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.core.transitions.sweep.calls import sweep_call
 from leaseforge.model.limits import MAX_RECOVERIES
+from leaseforge.model.states import ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.observability.logging import DEAD_JOBS_LOGGER
 from leaseforge_worker.claiming import dead_jobs

@@ -9,8 +9,8 @@ import pytest
 
 from leaseforge import AsyncClient, Context, current_context, named_job, task
 from leaseforge.features.workers.task_info import task_defaults_call
-from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import SIGNATURES, system_key
+from leaseforge.model.states import JobState
 from leaseforge_worker.claiming.wait import WAIT_S
 from leaseforge_worker.jobs.outcomes import for_newer_version
 from leaseforge_worker.loops.registration import WorkerRegistration

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import cancel_call
+from leaseforge.core.transitions.actions.jobs import cancel_call
 from leaseforge.testing import run_task
 from leaseforge_worker.jobs.job import Stop
 from tests.support.live_queue import LiveQueue

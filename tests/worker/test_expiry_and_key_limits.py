@@ -4,7 +4,7 @@ import asyncio
 from datetime import UTC, datetime
 
 from leaseforge import AsyncClient, task
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge_worker.running import prefetch, slots
 from tests.support.waiting import eventually

@@ -1,4 +1,4 @@
-"""`on_failure` in whole workers. tests/engine/core/transitions/test_failure_hook.py has the other ends of a job."""
+"""`on_failure` in whole workers. tests/engine/core/transitions/settle/test_failure_hook.py has the other ends of a job."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -6,7 +6,7 @@ import pytest
 
 from leaseforge import AsyncClient, JobState, Schedule, named_job
 from leaseforge.core.queries.jobs import get_job_log
-from leaseforge.core.transitions.job_actions import requeue_call
+from leaseforge.core.transitions.actions.jobs import requeue_call
 from leaseforge.model.task_options import apply_options
 from leaseforge.tasks.by_name import describe_task
 from leaseforge_worker.queue_guards import parse_guards

@@ -8,9 +8,9 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job_log, job_call
 from leaseforge.core.queries.queues import get_queue, list_queue_names
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.actions.jobs import cancel_job
 from leaseforge.model.keys import queue_key
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.faults.ledger import Ledger

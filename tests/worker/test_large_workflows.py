@@ -6,7 +6,7 @@ import uuid
 import pytest
 
 from leaseforge import Client, PermanentFailure, Steps, Worker, task
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
 from tests.support.waiting import eventually
 from tests.worker.workers import a_worker

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from leaseforge import BadInput, Continue, Retry, Steps, current_context, task
-from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.actions.queues import configure_queue
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.model.keys import queue_key
 from leaseforge.testing import EagerClient

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from leaseforge import AsyncClient, Schedule
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge_worker.loops.sweeper import QueueSweeper
 from tests.support.live_queue import LiveQueue
 from tests.support.proxy import calls_of, never, proxied

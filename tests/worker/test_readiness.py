@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.core.transitions.actions.queues import pause_queue
 from leaseforge.observability.health_server import Health
 from leaseforge.store.async_store import Store
 from leaseforge.tasks.context import Context

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from leaseforge.core.queries.jobs import get_job_log
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge.tasks.context import Context

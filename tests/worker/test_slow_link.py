@@ -6,7 +6,7 @@ import pytest
 import redis
 
 from leaseforge import AsyncClient, AsyncSteps, task
-from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge_worker.claiming import loop as claim_loop
 from leaseforge_worker.jobs import unsettled_bytes
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs

@@ -23,8 +23,8 @@ from leaseforge import (
     current_context,
     task,
 )
-from leaseforge.core.transitions import children as checks
-from leaseforge.core.transitions.steps import skip_step
+from leaseforge.core.transitions.steps import children as checks
+from leaseforge.core.transitions.steps.calls import skip_step
 from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from tests.worker.test_steps import waiting
 from tests.worker.workers import a_worker, all_ended, ended, until

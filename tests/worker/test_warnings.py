@@ -25,7 +25,7 @@ from leaseforge import (
     task,
 )
 from leaseforge.client.default import redirect_to
-from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.core.catalog.search_fields import publish_search_fields
 from leaseforge.model import carried, limits
 from leaseforge.tasks.registry import Registry
 from leaseforge.testing import EagerClient, run_task

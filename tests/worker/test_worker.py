@@ -12,14 +12,14 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue, resume_queue
+from leaseforge.core.transitions.actions.jobs import cancel_job
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue, resume_queue
 from leaseforge.features.embedded.server import EmbeddedServer
 from leaseforge.features.workers.model import WorkerInfo, WorkerState
 from leaseforge.features.workers.queries import list_workers
 from leaseforge.features.workers.registration import command_worker
 from leaseforge.model.errors import StoreUnavailable, WorkerStuck
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.observability.health_server import AddressInUse
 from leaseforge.store.async_store import Store, connect

@@ -7,10 +7,12 @@ from typing import Any
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.workers.model import WorkerInfo
 from leaseforge.features.workers.queries import list_workers
-from leaseforge.model.jobs import Job, JobState, NewJob
+from leaseforge.model.job_request import NewJob
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge.tasks.definition import AnyTask

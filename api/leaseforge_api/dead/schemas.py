@@ -2,7 +2,7 @@
 
 from msgspec import UNSET, Struct, UnsetType
 
-from leaseforge.model.jobs import ErrorGroup
+from leaseforge.model.error_group import ErrorGroup
 from leaseforge_api.field_types import Instant, Reason, instant
 from leaseforge_api.jobs.lists import DeadPurgeCutoff
 

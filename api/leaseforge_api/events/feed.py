@@ -16,8 +16,8 @@ import msgspec
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.bulk.actions import list_operations
-from leaseforge.model.jobs import JobState
 from leaseforge.model.limits import MAX_PAGE
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.events.schemas import (
     EventTopic,

@@ -7,7 +7,8 @@ from functools import partial
 
 from leaseforge.core.queries.watch import has_changed, watch_job
 from leaseforge.model.errors import JobNotFound, LeaseforgeError
-from leaseforge.model.jobs import ENDED, Job
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import ENDED
 from leaseforge.store.async_store import Store
 from leaseforge_api.events.feed import event_text
 from leaseforge_api.events.schemas import EndEvent, EventTopic, GoneEvent, StartEvent, TroubleEvent, followed_job_event

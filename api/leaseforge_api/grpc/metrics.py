@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import grpc
 from prometheus_client.core import CounterMetricFamily, Metric
 
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.observability.health_server import Health
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.observability.metrics import REQUEST_BOUNDS_S, Histogram, gauge, histogram, process_metrics

@@ -8,7 +8,7 @@ from litestar.params import FromPath, FromQuery, JSONBody
 from msgspec import UNSET
 
 from leaseforge.model.jobs import Job
-from leaseforge.model.json_depth import check_json_depth
+from leaseforge.values.json_depth import check_json_depth
 from leaseforge_api.action_access import performs
 from leaseforge_api.dependencies import ActionCtx, ReaderDep
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction

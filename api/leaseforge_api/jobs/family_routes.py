@@ -4,7 +4,7 @@ from litestar import Router, get
 from litestar.params import FromPath
 from msgspec import Struct
 
-from leaseforge.core.queries.search_fields import list_search_fields
+from leaseforge.core.catalog.search_fields import list_search_fields
 from leaseforge.features.search.family import get_family
 from leaseforge_api.dependencies import PageDep, ReaderDep, StoreDep
 from leaseforge_api.field_types import Instant, instant

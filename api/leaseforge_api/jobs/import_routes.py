@@ -8,7 +8,7 @@ from litestar.params import JSONBody
 from msgspec import Meta, Struct
 
 from leaseforge.model import limits
-from leaseforge.model.jobs import NewJob
+from leaseforge.model.job_request import NewJob
 from leaseforge_api.action_access import performs
 from leaseforge_api.dependencies import ActionCtx
 from leaseforge_api.jobs.requests import BulkResult, EnqueueManyResponse, convert_jobs

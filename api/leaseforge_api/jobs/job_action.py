@@ -10,7 +10,8 @@ from msgspec import structs
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.errors import JobNotFound
-from leaseforge.model.jobs import Job, ResultCode
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import ResultCode
 from leaseforge_api.dependencies import ActionCtx
 from leaseforge_api.jobs.requests import IdempotencyKey
 from leaseforge_api.jobs.schemas import JobResponse, changed_job_response

@@ -12,8 +12,8 @@ from leaseforge.features.search.counts import JobCounts
 from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery, parse_query, state_named
+from leaseforge.model.states import JobState
 from leaseforge_api.dependencies import IdentityDep, StoreDep
 from leaseforge_api.field_types import StateName, unix_ms
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response

@@ -14,8 +14,8 @@ from leaseforge.core.queries.queues import get_queue, list_queues
 from leaseforge.features.search.composition import Composition, get_composition
 from leaseforge.features.statistics.history import get_rates
 from leaseforge.features.workers.queries import list_all_workers
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import state_named
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
 from leaseforge_api.dependencies import ActionCtx, IdentityDep, PageDep, ReaderDep, StoreDep

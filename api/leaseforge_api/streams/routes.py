@@ -18,7 +18,7 @@ from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.features.streams.cursor import StreamCursor
 from leaseforge.features.streams.feeds import StreamFeeds
 from leaseforge.model.errors import JobNotFound, LeaseforgeError
-from leaseforge.model.jobs import JobRef
+from leaseforge.model.job_request import JobRef
 from leaseforge.model.streams import StreamEvent
 from leaseforge_api.dependencies import IdentityDep, StoreDep
 from leaseforge_api.events.feed import escape_line_ends, event_text

@@ -11,7 +11,7 @@ from litestar.params import SkipValidation
 from leaseforge.core.queries.queues import sum_totals
 from leaseforge.features.journal.lag import read_journal_lag
 from leaseforge.features.workers.model import WorkerState
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge_api.dependencies import StoreDep
 from leaseforge_api.settings import ServerSettings
 from leaseforge_api.system.schemas import Stats, SystemHealth, Version, finding, journal_health, redis_health

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from urllib.parse import parse_qsl, urlencode
 
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.jobs import ResultCode
 from leaseforge.model.query import respell_stored_query
+from leaseforge.model.states import ResultCode
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys

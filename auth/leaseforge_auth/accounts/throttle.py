@@ -7,7 +7,7 @@ the account logged in during the last 30 days, so an attacker elsewhere cannot l
 from dataclasses import dataclass
 from math import ceil
 
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth.audit.chain import Head
 from leaseforge_auth.audit.entries import Step, Stored

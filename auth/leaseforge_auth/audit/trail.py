@@ -10,7 +10,7 @@ import structlog
 
 from leaseforge.common.retry_delays import RetryDelays
 from leaseforge.model.errors import LeaseforgeError, StoreError, StoreUnavailable
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge_auth.audit.chain import Chain, Head

@@ -12,7 +12,7 @@ import structlog
 from authlib.oauth2.rfc7636 import create_s256_code_challenge
 from litestar.datastructures import Cookie
 
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge_auth.accounts.password_login import begin_login_audit

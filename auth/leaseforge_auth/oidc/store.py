@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys
 from leaseforge_auth.access.grants import decode_queues, decode_roles, encode_grants

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from leaseforge.common.text import truncate
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.grants import decode_queues, decode_roles
 from leaseforge_auth.access.identity import Identity

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache
 
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call, replicated
 from leaseforge.store.shared_reads import SharedReads

@@ -13,7 +13,7 @@ import msgspec
 
 from leaseforge.common.typed_text import NOT_TEXT, decode_text, detect_encoding, trim
 from leaseforge.model import limits
-from leaseforge.model.json_depth import MAX_JSON_DEPTH, describe_lone_surrogate, is_too_deep
+from leaseforge.values.json_depth import MAX_JSON_DEPTH, describe_lone_surrogate, is_too_deep
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 MAX_SECRET_LENGTH = 65_536

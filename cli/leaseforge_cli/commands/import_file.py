@@ -10,7 +10,7 @@ import msgspec
 from leaseforge.common.text import truncate
 from leaseforge.common.typed_text import trim
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.json_depth import MAX_JSON_DEPTH, describe_lone_surrogate
+from leaseforge.values.json_depth import MAX_JSON_DEPTH, describe_lone_surrogate
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 from leaseforge_control.jobs.exported_job import ExportedJob
 

@@ -13,7 +13,7 @@ import msgspec
 from leaseforge.common.text import plural
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge_cli.api_client.client import ApiClient, api_client, printable
 from leaseforge_cli.api_client.files import open_input, read_lines
 from leaseforge_cli.api_client.output import progress_bar

@@ -11,14 +11,15 @@ from typing import Any
 from leaseforge import Schedule
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import get_queues
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import cancel_call
-from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.actions.jobs import cancel_call
+from leaseforge.core.transitions.actions.queues import configure_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.schedules.actions import delete_schedule, save_schedule
 from leaseforge.model import limits
 from leaseforge.model.errors import LeaseforgeError, ScheduleNotFound
-from leaseforge.model.jobs import JobState, NewJob
+from leaseforge.model.job_request import NewJob
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Pipeline, Plan
 from leaseforge_cli.dev import shop

@@ -15,7 +15,7 @@ from leaseforge.store.async_store import Store, connect
 from leaseforge_cli.api_client.output import duration, json_option, print_fields, print_json, print_table
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_cli.journal.settings import JournalCommandSettings
-lazy from leaseforge.core.transitions.journal_setting import disable_journal, enable_journal
+lazy from leaseforge.core.transitions.actions.journal_setting import disable_journal, enable_journal
 lazy from leaseforge.features.journal.migrate import check_schema  # the journal needs the extra `postgres`
 lazy from leaseforge.features.journal.migrate import migrate as apply_migrations
 lazy from leaseforge.features.journal.postgres import connect as connect_postgres

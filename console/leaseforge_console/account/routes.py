@@ -15,13 +15,13 @@ from leaseforge_auth.accounts.password_login import PasswordLogin
 from leaseforge_auth.audit.action import action_of
 from leaseforge_auth.errors import NotAuthenticated, TryAgainLater
 from leaseforge_auth.sessions.sessions import Sessions
-from leaseforge_console import htmx
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.filters import duration
-from leaseforge_console.forms import by_field
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.paths import ACCOUNT, login_path
+from leaseforge_console.formatting.filters import duration
 from leaseforge_console.users.views import UserPage
+from leaseforge_console.web import htmx
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.forms import by_field
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.paths import ACCOUNT, login_path
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.users import end_session, log_out_user
 

@@ -13,13 +13,13 @@ from leaseforge_api.action_access import confirms, performs
 from leaseforge_api.dependencies import StoreDep
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console import edits
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.filters import TIME_ZONE
-from leaseforge_console.flash import Flash
-from leaseforge_console.forms import FormData, by_field
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.paths import HOME
+from leaseforge_console.formatting.filters import TIME_ZONE
+from leaseforge_console.web import edits
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.flash import Flash
+from leaseforge_console.web.forms import FormData, by_field
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.paths import HOME
 from leaseforge_control.actions import alerts as actions
 from leaseforge_control.actions import catalog
 from leaseforge_control.alerts.model import AlertFilter, AlertRule, QuietHours

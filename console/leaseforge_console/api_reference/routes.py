@@ -7,8 +7,8 @@ from litestar import MediaType, Request, Response, get
 from leaseforge_api.openapi.routes import openapi_json
 from leaseforge_api.server.response_sender import INLINE_IMAGES
 from leaseforge_auth.access.route_access import any_identity
-from leaseforge_console.context import Ctx
-from leaseforge_console.layout import PageInfo
+from leaseforge_console.web.context import Ctx
+from leaseforge_console.web.layout import PageInfo
 
 
 @get("/api", **any_identity(**{INLINE_IMAGES: True}))

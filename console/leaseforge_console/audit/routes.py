@@ -31,10 +31,10 @@ from leaseforge_auth.audit.lines import FILE_NAME, MEDIA_TYPE, as_line
 from leaseforge_auth.audit.search import Found, export, search
 from leaseforge_auth.errors import UserNotFound
 from leaseforge_console.audit.views import PAGE_SIZE, PARAMETERS, AuditQuery, AuditRow, audit_page
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.forms import by_field
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.list_parameters import refuse_unknown
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.forms import by_field
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.list_parameters import refuse_unknown
 
 
 @get("/audit", before_request=refuse_unknown(*PARAMETERS), **permission(Permission.AUDIT_READ, checks_queues=False))

@@ -14,8 +14,8 @@ from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.audit.entries import Entry, Result
 from leaseforge_auth.audit.search import Filter, Found, Row
 from leaseforge_console.audit.sentences import Sentence, describe, is_bulk_result
-from leaseforge_console.filters import TIME_ZONE, day, duration, exact, from_ms, local
-from leaseforge_console.undo import undo_fields
+from leaseforge_console.formatting.filters import TIME_ZONE, day, duration, exact, from_ms, local
+from leaseforge_console.web.undo import undo_fields
 
 PAGE_SIZE = 50
 KINDS = {

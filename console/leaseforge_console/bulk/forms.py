@@ -16,7 +16,7 @@ from leaseforge.features.bulk.model import (
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.query import ANY_CHILD, MAX_QUERY_LENGTH, JobQuery, Term, parse_query
-from leaseforge_console.forms import FormData, parse_future_time
+from leaseforge_console.web.forms import FormData, parse_future_time
 
 TRIAL_JOBS = 10
 TYPE_COUNT_ABOVE = 1_000

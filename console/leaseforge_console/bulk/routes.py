@@ -44,19 +44,19 @@ from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
-from leaseforge_console import edits, htmx, undo
 from leaseforge_console.bulk import forms, views
 from leaseforge_console.bulk.views import OperationView
-from leaseforge_console.cache import TimedCache
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.filters import plural
-from leaseforge_console.forms import FormData, by_field
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.list_parameters import refuse_unknown
-from leaseforge_console.live import LivePage
-from leaseforge_console.paths import HOME
-from leaseforge_console.selection import query_form
-from leaseforge_console.tables import offset_pager
+from leaseforge_console.formatting.filters import plural
+from leaseforge_console.formatting.tables import offset_pager
+from leaseforge_console.web import edits, htmx, undo
+from leaseforge_console.web.cache import TimedCache
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.forms import FormData, by_field
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.list_parameters import refuse_unknown
+from leaseforge_console.web.live import LivePage
+from leaseforge_console.web.paths import HOME
+from leaseforge_console.web.selection import query_form
 from leaseforge_control.actions import bulk as actions
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.bulk_permissions import check_bulk_permission, limit_request

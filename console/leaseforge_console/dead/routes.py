@@ -11,22 +11,23 @@ from leaseforge.core.queries.jobs import Page
 from leaseforge.features.bulk.actions import list_operations
 from leaseforge.features.bulk.error_titles import add_messages
 from leaseforge.features.bulk.model import REPLAY_ACTIONS, BulkState
+from leaseforge.model.error_group import ErrorGroup
 from leaseforge.model.errors import BadInput
-from leaseforge.model.jobs import ErrorGroup, JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.bulk.routes import read_results
 from leaseforge_console.bulk.views import OperationView
-from leaseforge_console.context import Ctx
 from leaseforge_console.dead import views
 from leaseforge_console.dead.search import ErrorSearch, parse_search
-from leaseforge_console.forms import MAX_TEXT
 from leaseforge_console.jobs.routes import describe_search_error
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.list_parameters import refuse_unknown
-from leaseforge_console.live import LivePage
+from leaseforge_console.web.context import Ctx
+from leaseforge_console.web.forms import MAX_TEXT
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.list_parameters import refuse_unknown
+from leaseforge_console.web.live import LivePage
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.queues import mark_error_group
 from leaseforge_control.live.poller import Topic

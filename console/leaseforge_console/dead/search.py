@@ -5,9 +5,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from leaseforge.common.typed_text import unicode_forms
+from leaseforge.model.error_group import ErrorGroup
 from leaseforge.model.errors import BadInput
-from leaseforge.model.jobs import ErrorGroup, JobState
 from leaseforge.model.query import RESERVED_NAMES, WORD, JobQuery, Term, parse_query
+from leaseforge.model.states import JobState
 
 DEAD = JobQuery().narrow(state=JobState.DEAD)
 JOB_FILTERS = frozenset({"queue", "type", "group"})

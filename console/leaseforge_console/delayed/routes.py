@@ -17,8 +17,6 @@ from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
-from leaseforge_console.cache import TimedCache
-from leaseforge_console.context import Ctx
 from leaseforge_console.delayed.views import (
     RANGES,
     STEPS_S,
@@ -35,10 +33,12 @@ from leaseforge_console.jobs.routes import count_held, describe_search_error, is
 from leaseforge_console.jobs.short_ids import expand_short_id
 from leaseforge_console.jobs.suggestions import offer_names
 from leaseforge_console.jobs.views import JobList
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.list_parameters import refuse_unknown
-from leaseforge_console.live import LivePage
-from leaseforge_console.paths import HOME
+from leaseforge_console.web.cache import TimedCache
+from leaseforge_console.web.context import Ctx
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.list_parameters import refuse_unknown
+from leaseforge_console.web.live import LivePage
+from leaseforge_console.web.paths import HOME
 from leaseforge_control.diagnosis import will_need_worker
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot

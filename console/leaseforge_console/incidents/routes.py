@@ -14,15 +14,15 @@ from leaseforge_api.dependencies import UsersDep
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console import edits
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.filters import mute_id
-from leaseforge_console.flash import Link
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.list_parameters import refuse_unknown
-from leaseforge_console.live import LivePage
-from leaseforge_console.paths import HOME
-from leaseforge_console.tables import Pager, offset_pager
+from leaseforge_console.formatting.filters import mute_id
+from leaseforge_console.formatting.tables import Pager, offset_pager
+from leaseforge_console.web import edits
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.flash import Link
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.list_parameters import refuse_unknown
+from leaseforge_console.web.live import LivePage
+from leaseforge_console.web.paths import HOME
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import incidents as actions
 from leaseforge_control.incidents.lifecycle import growth_threshold

@@ -11,16 +11,15 @@ from litestar.params import FromPath
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkRequest, BulkState
 from leaseforge.model.errors import BadInput, FieldProblem, QueueNotFound, TooManyOwnOperations
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
 from leaseforge.model.query import JobQuery
+from leaseforge.model.states import JobState
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.audit.action import action_of
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.bulk.forms import CHANGE_FIELDS, read_change
 from leaseforge_console.bulk.routes import refuse_operation, wait_for_operation
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.filters import when
-from leaseforge_console.forms import by_field
+from leaseforge_console.formatting.filters import when
 from leaseforge_console.job_detail.action_routes import (
     ActionForm,
     describe_state,
@@ -32,8 +31,10 @@ from leaseforge_console.job_detail.action_routes import (
     run_action,
 )
 from leaseforge_console.job_detail.effects import list_effects
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.paths import HOME
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.forms import by_field
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.paths import HOME
 from leaseforge_control.actions import bulk, catalog, jobs
 from leaseforge_control.background.wakeup import WakeupEvent
 

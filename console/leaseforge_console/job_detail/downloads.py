@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 import msgspec
 
+from leaseforge_console.formatting.payloads import mask_text
 from leaseforge_console.job_detail.json_text import without_secrets
-from leaseforge_console.payloads import mask_text
 from leaseforge_control.masking import is_json
 
 _JSON = ("json", "application/json")

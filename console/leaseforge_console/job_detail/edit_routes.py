@@ -8,20 +8,21 @@ from litestar import Response, get, post
 from litestar.params import FromPath
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.new_payload import changes_key
+from leaseforge.core.transitions.actions.new_payload import changes_key
 from leaseforge.model.errors import InvalidTransition
-from leaseforge.model.jobs import Job, JobState, ResultCode
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.audit.action import action_of
-from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.job_detail import edit_views as views
 from leaseforge_console.job_detail.action_routes import run_action
 from leaseforge_console.job_detail.effects import list_effects
 from leaseforge_console.job_detail.json_text import Fault
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.paths import HOME
-from leaseforge_console.payload_schema import check_schema, describe_mismatches, is_sent_anyway
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.paths import HOME
+from leaseforge_console.web.payload_schema import check_schema, describe_mismatches, is_sent_anyway
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.jobs import edit_job, retry_job
 

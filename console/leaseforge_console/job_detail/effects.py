@@ -6,9 +6,10 @@ from leaseforge.core.queries.held_keys import LinePlace, get_line_place
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.features.bulk.effects import ON_HOOKS, PAUSE_STAYS, Effect
 from leaseforge.features.bulk.model import BulkAction
-from leaseforge.model.jobs import ENDED, Job, JobState
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import ENDED, JobState
 from leaseforge.store.call import Plan
-from leaseforge_console.filters import plural
+from leaseforge_console.formatting.filters import plural
 
 
 def list_effects(job: Job, verb: str) -> Plan[list[Effect]]:

@@ -9,8 +9,8 @@ from leaseforge.common.times import parse_duration
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.option_types import DurabilityChoice, Duration, Flag, Number, OptionType, Tags, Time, Whole
 from leaseforge.model.options import REQUEST_OPTIONS
-from leaseforge_console.filters import TIME_ZONE
-from leaseforge_console.forms import parse_future_time
+from leaseforge_console.formatting.filters import TIME_ZONE
+from leaseforge_console.web.forms import parse_future_time
 
 FIELD_NAMES = frozendict({name: name for name in REQUEST_OPTIONS} | {"key": "job_key", "unique": "unique_key"})
 """The field of each option. The field `key` identifies the form."""

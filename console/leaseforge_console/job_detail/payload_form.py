@@ -9,9 +9,9 @@ from typing import Any, Literal
 import msgspec
 
 from leaseforge.common.text import truncate
+from leaseforge_console.formatting.payloads import visible
 from leaseforge_console.job_detail.json_text import FORM_MASK, find_json_error, find_mask, pretty
-from leaseforge_console.payload_schema import FORMATS, Mismatch, has_format
-from leaseforge_console.payloads import visible
+from leaseforge_console.web.payload_schema import FORMATS, Mismatch, has_format
 
 MAX_FIELDS = 40
 MAX_CHOICES = 100

@@ -6,7 +6,7 @@ from leaseforge.model.query import RESERVED_NAMES, WORD, JobQuery, Term
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_console.bulk.selection import SelectionBar
-from leaseforge_console.filters import plural
+from leaseforge_console.formatting.filters import plural
 from leaseforge_console.jobs.views import JobList, jobs_path
 from leaseforge_control.jobs.arguments import MAX_TEXT
 from leaseforge_control.reads.argument_search import MAX_PAYLOAD_BYTES

@@ -21,13 +21,13 @@ from leaseforge_api.dependencies import SessionsDep
 from leaseforge_api.server.closing_stream import closing_stream
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
 from leaseforge_auth.sessions.sessions import Sessions
-from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.jobs import export_file
 from leaseforge_console.jobs.export_file import MEDIA_TYPES, Excel, Format, count_masked, max_jobs, write_file
 from leaseforge_console.jobs.views import jobs_path
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.list_parameters import refuse_unknown
-from leaseforge_console.paths import HOME
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.list_parameters import refuse_unknown
+from leaseforge_console.web.paths import HOME
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.export import check_export, prepare_export
 

@@ -23,7 +23,7 @@ from leaseforge.features.search.export import export_jobs
 from leaseforge.model.jobs import Job
 from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
-from leaseforge_console.filters import iso
+from leaseforge_console.formatting.filters import iso
 from leaseforge_console.jobs.export_limits import SessionEnded, while_signed_in
 from leaseforge_control.jobs.exported_job import export_options
 from leaseforge_control.jobs.offload import content_size, run_sized

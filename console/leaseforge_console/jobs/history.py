@@ -5,14 +5,15 @@ from urllib.parse import urlencode
 
 from litestar import Response, get
 
-from leaseforge.model.jobs import ENDED, Job
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import ENDED
 from leaseforge_api.dependencies import PageDep
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.context import Ctx
-from leaseforge_console.filters import STATE_LABELS
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.list_parameters import refuse_unknown
+from leaseforge_console.formatting.filters import STATE_LABELS
+from leaseforge_console.web.context import Ctx
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.list_parameters import refuse_unknown
 
 _FILTERS = ("queue", "type", "state", "tag", "created_by")
 PATH = "/jobs/history"

@@ -10,7 +10,7 @@ from leaseforge.model.errors import BadInput
 from leaseforge.model.query import JobQuery, Term, parse_query
 from leaseforge.model.ranges import TIME_NAMES, UNBOUNDED, add_offsets, parse_range
 from leaseforge.store.call import Plan
-from leaseforge_console.filters import TIME_ZONE, clock, day, from_ms, local
+from leaseforge_console.formatting.filters import TIME_ZONE, clock, day, from_ms, local
 
 PERIODS = {"15m": "last 15 min", "1h": "last hour", "24h": "last 24 hours", "7d": "last 7 days"}
 _DAY_END = time(23, 59, 59, 999_000)

@@ -12,10 +12,10 @@ from leaseforge_api.action_access import performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts import saved_views
-from leaseforge_console.context import Ctx
 from leaseforge_console.jobs.views import jobs_path
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.paths import HOME
+from leaseforge_console.web.context import Ctx
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.paths import HOME
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import views as actions
 

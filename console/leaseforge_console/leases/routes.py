@@ -9,19 +9,19 @@ from litestar.params import FromPath, FromQuery, QueryParameter
 
 from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.features.leases.running import RunningJob, list_running, read_running_jobs, select_stuck
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.cache import TimedCache
-from leaseforge_console.context import Ctx
-from leaseforge_console.forms import MAX_TEXT, FromForm
 from leaseforge_console.job_detail.action_routes import confirm_action, refuse_if_changed, run_action
-from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases import views
-from leaseforge_console.list_parameters import refuse_unknown
-from leaseforge_console.live import LivePage
+from leaseforge_console.web.cache import TimedCache
+from leaseforge_console.web.context import Ctx
+from leaseforge_console.web.forms import MAX_TEXT, FromForm
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.list_parameters import refuse_unknown
+from leaseforge_console.web.live import LivePage
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import leases as actions
 from leaseforge_control.jobs.arguments import add_arguments

@@ -8,12 +8,13 @@ from urllib.parse import urlencode
 from leaseforge.features.leases.running import MAX_RUNNING, RunningJob
 from leaseforge.features.workers.model import ReportedJob, WorkerInfo
 from leaseforge.features.workers.stopping import StopState, ended_stop_state, worst_unstopped
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
 from leaseforge.model.query import JobQuery
+from leaseforge.model.states import JobState
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_console.bulk.selection import SelectionBar
-from leaseforge_console.tables import Pager, offset_pager
+from leaseforge_console.formatting.tables import Pager, offset_pager
 from leaseforge_control.jobs.leases import LeaseFilter, LeaseInfo
 from leaseforge_control.live.snapshot import Snapshot
 

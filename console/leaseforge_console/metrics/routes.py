@@ -14,14 +14,14 @@ from leaseforge.model.errors import QueueNotFound
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.cache import TimedCache
-from leaseforge_console.context import Ctx
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.list_parameters import refuse_unknown
-from leaseforge_console.live import LivePage
+from leaseforge_console.formatting.tables import TableQuery
 from leaseforge_console.metrics import views
 from leaseforge_console.metrics.views import MetricsData, MetricsQuery
-from leaseforge_console.tables import TableQuery
+from leaseforge_console.web.cache import TimedCache
+from leaseforge_console.web.context import Ctx
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.list_parameters import refuse_unknown
+from leaseforge_console.web.live import LivePage
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.reads.limited_store import whole_store

@@ -15,18 +15,18 @@ from leaseforge.core.queries.held_keys import held_keys_call
 from leaseforge.core.queries.queues import QueueInfo, get_queue, read_each
 from leaseforge.features.search.composition import composition_call, job_types_call
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.errors import CrossSiteRequest
-from leaseforge_console import edits, pauses, undo
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.filters import plural, time_input, when
-from leaseforge_console.flash import Flash, Link
-from leaseforge_console.forms import FormData, FromForm, by_field, parse_future_time
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.paths import HOME
+from leaseforge_console.formatting.filters import plural, time_input, when
 from leaseforge_console.queues import settings
 from leaseforge_console.queues.views import is_key_in_debt
+from leaseforge_console.web import edits, pauses, undo
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.flash import Flash, Link
+from leaseforge_console.web.forms import FormData, FromForm, by_field, parse_future_time
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.paths import HOME
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import queues as actions
 

@@ -10,15 +10,15 @@ from leaseforge.core.queries.queues import QueueInfo, get_queue
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_api.action_access import confirms, performs
-from leaseforge_console import edits
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.filters import plural, when
-from leaseforge_console.flash import Flash
-from leaseforge_console.forms import FormData, by_field
-from leaseforge_console.layout import PageInfo
+from leaseforge_console.formatting.filters import plural, when
 from leaseforge_console.queues import views
 from leaseforge_console.queues.action_routes import read_job_types
-from leaseforge_console.selection import act_on_each, find_all_matches, list_path, query_form, read_until
+from leaseforge_console.web import edits
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.flash import Flash
+from leaseforge_console.web.forms import FormData, by_field
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.selection import act_on_each, find_all_matches, list_path, query_form, read_until
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import queues as actions
 from leaseforge_control.actions.context import ActionContext

@@ -10,14 +10,14 @@ from leaseforge.features.schedules.actions import find_schedule_queue, get_sched
 from leaseforge.model.errors import BadInput, ScriptFault
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.queues import ALL_QUEUES
-from leaseforge_console import edits, htmx, pauses
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.filters import plural, time_input
-from leaseforge_console.flash import Link
-from leaseforge_console.forms import by_field, parse_future_time
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.paths import HOME
+from leaseforge_console.formatting.filters import plural, time_input
 from leaseforge_console.schedules.views import DeleteDialog, ResumeAllDialog, ScheduleDialog, ScheduleView
+from leaseforge_console.web import edits, htmx, pauses
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.flash import Link
+from leaseforge_console.web.forms import by_field, parse_future_time
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.paths import HOME
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import schedules as actions
 

@@ -17,20 +17,20 @@ from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.flash import Flash
-from leaseforge_console.forms import by_field
+from leaseforge_console.formatting.tables import TableQuery
+from leaseforge_console.formatting.task_defaults import read_task_defaults
 from leaseforge_console.job_detail.views import find_blocker
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.list_parameters import refuse_unknown
-from leaseforge_console.live import LivePage
-from leaseforge_console.paths import HOME
-from leaseforge_console.payload_schema import check_schema
 from leaseforge_console.schedules import action_routes, views
 from leaseforge_console.schedules.form import ScheduleForm
 from leaseforge_console.schedules.views import ScheduleView
-from leaseforge_console.tables import TableQuery
-from leaseforge_console.task_defaults import read_task_defaults
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.flash import Flash
+from leaseforge_console.web.forms import by_field
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.list_parameters import refuse_unknown
+from leaseforge_console.web.live import LivePage
+from leaseforge_console.web.paths import HOME
+from leaseforge_console.web.payload_schema import check_schema
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import schedules as actions
 from leaseforge_control.live.poller import Topic

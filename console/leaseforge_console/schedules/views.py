@@ -8,10 +8,12 @@ from datetime import datetime
 from urllib.parse import quote
 
 from leaseforge.features.schedules.model import ScheduleInfo, SchedulePage, UnreadableSchedule
-from leaseforge.model.jobs import JobState, to_ms
-from leaseforge_console import charts, edits, pauses
-from leaseforge_console.filters import local
-from leaseforge_console.tables import Pager, offset_pager
+from leaseforge.model.job_request import to_ms
+from leaseforge.model.states import JobState
+from leaseforge_console.formatting import charts
+from leaseforge_console.formatting.filters import local
+from leaseforge_console.formatting.tables import Pager, offset_pager
+from leaseforge_console.web import edits, pauses
 from leaseforge_control.diagnosis import advise_on_worker, find_former_worker
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.masking import shown

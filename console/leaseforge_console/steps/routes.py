@@ -11,22 +11,23 @@ from msgspec import Struct
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.steps import list_steps
 from leaseforge.model.errors import BadInput
-from leaseforge.model.jobs import ENDED, Job, ResultCode
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import ENDED, ResultCode
 from leaseforge.model.steps import MAX_STEPS, SignalConflict, SignalTooLate, StepKind, StepNotFound
 from leaseforge.model.validation import JSON
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console import payloads
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.forms import FromForm, by_field
+from leaseforge_console.formatting import payloads
 from leaseforge_console.job_detail.action_routes import describe_state, read_mark, render_unavailable, run_action
 from leaseforge_console.job_detail.effects import list_effects
-from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases.views import find_unstopped
-from leaseforge_console.paths import HOME
 from leaseforge_console.steps.signals import describe_field, read_signal
 from leaseforge_console.steps.views import describe_step, is_open, needs_correction
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.forms import FromForm, by_field
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.paths import HOME
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import steps as actions
 from leaseforge_control.jobs.offload import run_sized

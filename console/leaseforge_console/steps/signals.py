@@ -8,13 +8,13 @@ import msgspec
 from msgspec import inspect
 
 from leaseforge.common.typed_text import trim, unquote
-from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.limits import LARGE_VALUE_BYTES
 from leaseforge.model.steps import Step
-from leaseforge.model.value_shapes import read_shape
+from leaseforge.values import payloads
+from leaseforge.values.value_shapes import read_shape
+from leaseforge_console.formatting.payloads import visible
 from leaseforge_console.job_detail.json_text import check_unmasked, find_json_error
-from leaseforge_console.payloads import visible
 
 _CONTAINERS = (inspect.AnyType, inspect.CollectionType, inspect.TupleType, inspect.DictType, inspect.TypedDictType)
 _CONSTANTS = {"true": "true", "false": "false", "none": "null"}

@@ -5,9 +5,10 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from leaseforge.common.redaction import redacted_text
-from leaseforge.model.jobs import ENDED, Job, JobError, JobState
+from leaseforge.model.jobs import Job, JobError
+from leaseforge.model.states import ENDED, JobState
 from leaseforge.model.steps import Step, StepKind, StepState
-from leaseforge_console.filters import plural, relative, state_label
+from leaseforge_console.formatting.filters import plural, relative, state_label
 from leaseforge_console.job_detail.history import error_text
 
 _ANSWERS = {StepKind.RUN: "", StepKind.SLEEP: "Slept", StepKind.SIGNAL: "Signal received"}

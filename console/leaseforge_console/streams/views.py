@@ -6,7 +6,8 @@ from dataclasses import dataclass
 
 from leaseforge.common.text import truncate
 from leaseforge.features.streams.cursor import read_events
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import JobState
 from leaseforge.model.steps import Step, StepKind, StepState
 from leaseforge.model.streams import StreamEvent, assemble_parts, name_part
 from leaseforge.store.async_store import Store

@@ -10,10 +10,10 @@ from leaseforge.features.statistics.memory import MemoryUse, estimate_memory
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import is_event_stream, permission
-from leaseforge_console.context import Ctx
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.live import LivePage
 from leaseforge_console.system import views
+from leaseforge_console.web.context import Ctx
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.live import LivePage
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 

@@ -7,8 +7,8 @@ from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission, Role, permissions_of
 from leaseforge_auth.tokens.api_tokens import ApiToken, EndedToken, TokenKind
-from leaseforge_console.forms import FormData
 from leaseforge_console.users.views import PERMISSIONS, ROLES
+from leaseforge_console.web.forms import FormData
 
 _DAY_S = 86_400
 _DEFAULT_LIFETIME = str(90 * _DAY_S)

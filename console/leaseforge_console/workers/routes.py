@@ -19,14 +19,14 @@ from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.cache import TimedCache
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.layout import PageInfo
+from leaseforge_console.formatting.tables import TableQuery
 from leaseforge_console.leases.routes import load_running
-from leaseforge_console.list_parameters import refuse_unknown
-from leaseforge_console.live import LivePage
-from leaseforge_console.paths import HOME
-from leaseforge_console.tables import TableQuery
+from leaseforge_console.web.cache import TimedCache
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.list_parameters import refuse_unknown
+from leaseforge_console.web.live import LivePage
+from leaseforge_console.web.paths import HOME
 from leaseforge_console.workers import selection_routes, views
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.workers import dismiss_worker, send_command

@@ -11,12 +11,12 @@ from leaseforge.features.workers.queries import get_worker
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem, WorkerNotFound
 from leaseforge_api.action_access import confirms, performs
-from leaseforge_console.context import Ctx, RequestContext
-from leaseforge_console.filters import plural
-from leaseforge_console.flash import Flash
-from leaseforge_console.forms import FormData, by_field
-from leaseforge_console.layout import PageInfo
-from leaseforge_console.selection import act_on_each, find_all_matches, list_path, query_form, read_until
+from leaseforge_console.formatting.filters import plural
+from leaseforge_console.web.context import Ctx, RequestContext
+from leaseforge_console.web.flash import Flash
+from leaseforge_console.web.forms import FormData, by_field
+from leaseforge_console.web.layout import PageInfo
+from leaseforge_console.web.selection import act_on_each, find_all_matches, list_path, query_form, read_until
 from leaseforge_console.workers import views
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.features.bulk.model import BulkAction, BulkRequest
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission

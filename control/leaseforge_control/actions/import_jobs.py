@@ -6,10 +6,12 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from leaseforge.features.search.export import export_jobs
-from leaseforge.model.jobs import Enqueued, Job, JobState, NewJob, ResultCode
-from leaseforge.model.payloads import sort_keys
+from leaseforge.model.job_request import Enqueued, NewJob
+from leaseforge.model.jobs import Job
 from leaseforge.model.query import JobQuery
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.store.async_store import Store
+from leaseforge.values.payloads import sort_keys
 from leaseforge_auth.access.jobs import is_creator, may_read_payload
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.enqueue import enqueue_jobs

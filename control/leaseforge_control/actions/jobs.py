@@ -9,9 +9,11 @@ from collections.abc import Callable, Sequence
 from datetime import datetime
 
 from leaseforge.core.queries.jobs import get_job, get_job_summary
-from leaseforge.core.transitions import edit, job_actions
+from leaseforge.core.transitions.actions import edit
+from leaseforge.core.transitions.actions import jobs as job_actions
 from leaseforge.model.errors import JobNotFound
-from leaseforge.model.jobs import Job, JobState, ResultCode
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.model.steps import check_step
 from leaseforge.observability import log_events
 from leaseforge.store.call import Plan

@@ -1,9 +1,10 @@
 """Actions on a running job: show its stack, restart it."""
 
-from leaseforge.core.transitions import job_actions
+from leaseforge.core.transitions.actions import jobs as job_actions
 from leaseforge.features.workers.stacks import JobStack, fetch_stack
 from leaseforge.model.errors import InvalidTransition
-from leaseforge.model.jobs import Job, ResultCode
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import ResultCode
 from leaseforge.observability import log_events
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.jobs import authorize_job

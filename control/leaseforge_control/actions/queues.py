@@ -7,10 +7,11 @@ from datetime import datetime
 from typing import Any
 
 from leaseforge.core.queries.queues import QueueLimits, get_queue, list_queues
-from leaseforge.core.transitions import job_actions, queue_actions
-from leaseforge.core.transitions.mark_error_known import mark_error_known
+from leaseforge.core.transitions.actions import jobs as job_actions
+from leaseforge.core.transitions.actions import queues as queue_actions
+from leaseforge.core.transitions.actions.mark_error_known import mark_error_known
 from leaseforge.model.errors import QueueNotFound
-from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.observability import log_events
 from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_control.actions.context import ActionContext

@@ -6,12 +6,12 @@ All functions raise JobNotFound; those that take a step's number also raise Step
 
 from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.core.queries.steps import get_step
-from leaseforge.core.transitions import steps
+from leaseforge.core.transitions.steps import calls as steps
 from leaseforge.model.errors import JobNotFound
-from leaseforge.model.jobs import ResultCode
-from leaseforge.model.json_depth import check_json_depth
+from leaseforge.model.states import ResultCode
 from leaseforge.model.steps import Step, check_step_name
 from leaseforge.observability import log_events
+from leaseforge.values.json_depth import check_json_depth
 from leaseforge_auth.access.jobs import can_view, is_creator
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterable
 
-from leaseforge.core.queries.task_catalog import read_catalog
+from leaseforge.core.catalog.task_catalog import read_catalog
 from leaseforge.features.search.export import export_jobs
-from leaseforge.model.jobs import Job, NewJob
+from leaseforge.model.job_request import NewJob
+from leaseforge.model.jobs import Job
 from leaseforge.model.query import MAX_TERMS, JobQuery
 from leaseforge.model.task_options import TaskCatalog
 from leaseforge_auth.access.identity import Identity

@@ -6,7 +6,7 @@ import msgspec
 
 from leaseforge.features.alerts.calls import MAX_RULES, rules_call, save_rule_call
 from leaseforge.model.errors import AlertNotFound, BadInput, FieldProblem
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.store.call import Plan
 from leaseforge_control.alerts.model import AlertFilter, AlertRule
 from leaseforge_control.records import decode_record

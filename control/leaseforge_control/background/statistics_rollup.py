@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import structlog
 
-from leaseforge.core.transitions.trimming import trim_all
+from leaseforge.core.transitions.sweep.trimming import trim_all
 from leaseforge.features.statistics.history import roll_up_all
 from leaseforge.features.statistics.trends import record_history
 from leaseforge.model.errors import LeaseforgeError

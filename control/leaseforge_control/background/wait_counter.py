@@ -11,7 +11,7 @@ import structlog
 
 from leaseforge.features.waits.queries import WaitGroup, count_waits
 from leaseforge.model.errors import LeaseforgeError, WrongKeyType
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge_control.live.snapshot import Snapshot

@@ -5,7 +5,8 @@ from collections.abc import Collection, Iterator, Sequence
 
 from leaseforge.common.text import plural
 from leaseforge.features.workers.leases import LostJob
-from leaseforge.model.jobs import ErrorGroup, JobState
+from leaseforge.model.error_group import ErrorGroup
+from leaseforge.model.states import JobState
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.incidents.failure_rules import find_recent_groups
 from leaseforge_control.incidents.model import MANY_FAILURES, Action, Incident, Signals, jobs_unit, search_path

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.statistics.memory import estimate_memory
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Plan
 from leaseforge.store.server_report import ServerReport
 from leaseforge_auth.access.permissions import Permission

@@ -10,9 +10,11 @@ from datetime import datetime
 from leaseforge.core.queries.jobs import read_whole_jobs
 from leaseforge.features.search.find import find_jobs
 from leaseforge.features.statistics.attempts import Attempts, attempts_call
+from leaseforge.model.error_group import ErrorGroup
 from leaseforge.model.errors import BadInput, QueueNotFound, WrongKeyType
-from leaseforge.model.jobs import ErrorGroup, Job, JobState
+from leaseforge.model.jobs import Job
 from leaseforge.model.query import JobQuery
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Plan
 from leaseforge_control.incidents.model import MIN_COMPLETED
 from leaseforge_control.incidents.outages import WINDOW

@@ -6,9 +6,11 @@ from contextlib import suppress
 
 from leaseforge.core.queries.jobs import job_call
 from leaseforge.features.search.find import find_jobs
+from leaseforge.model.error_group import ErrorGroup
 from leaseforge.model.errors import BadInput, QueueNotFound
-from leaseforge.model.jobs import ErrorGroup, Job, JobState
+from leaseforge.model.jobs import Job
 from leaseforge.model.query import JobQuery
+from leaseforge.model.states import JobState
 from leaseforge.model.steps import STEP_FAILED
 from leaseforge.store.call import Pipeline, Plan
 

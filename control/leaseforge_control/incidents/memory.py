@@ -5,9 +5,9 @@ from typing import Any
 
 from leaseforge.common.text import plural
 from leaseforge.core.queries.queues import QueueInfo, read_each
-from leaseforge.core.transitions.trimming import NOTHING_DROPPED, Dropped
+from leaseforge.core.transitions.sweep.trimming import NOTHING_DROPPED, Dropped
 from leaseforge.features.statistics.history import BucketSize
-from leaseforge.model.decoding import int_or_zero
+from leaseforge.model.records import int_or_zero
 from leaseforge.store.call import Call, Plan, script_call
 from leaseforge_control.incidents.model import Incident, Signals
 from leaseforge_control.incidents.storage_rules import MEMORY_ADVICE, SEE_SYSTEM

@@ -12,10 +12,11 @@ from leaseforge.features.search.counts import counters_call
 from leaseforge.features.search.find import find_jobs
 from leaseforge.features.statistics.attempts import Attempts, attempts_call
 from leaseforge.features.statistics.releases import Deploy
+from leaseforge.model.error_group import ErrorGroup
 from leaseforge.model.errors import BadInput, QueueNotFound, WrongKeyType
-from leaseforge.model.jobs import ErrorGroup, JobState
 from leaseforge.model.limits import FAILURE_WINDOW_S
 from leaseforge.model.query import JobQuery
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Plan
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.incidents.model import (

@@ -14,9 +14,10 @@ from leaseforge.core.queries.held_keys import held_keys_call
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.model import limits
-from leaseforge.model.decoding import datetime_or_epoch
 from leaseforge.model.errors import QueueNotFound, WrongKeyType
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
+from leaseforge.model.records import datetime_or_epoch
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Pipeline, Plan
 
 MIN_OVERTAKERS = 3

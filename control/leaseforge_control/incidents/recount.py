@@ -11,8 +11,8 @@ from leaseforge.core.queries.error_groups import error_groups_call
 from leaseforge.core.queries.queues import read_each
 from leaseforge.features.search.counts import counters_call
 from leaseforge.features.statistics.attempts import attempts_call
-from leaseforge.model.decoding import int_or_zero, read_fields
-from leaseforge.model.jobs import JobState
+from leaseforge.model.records import int_or_zero, read_fields
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Plan
 from leaseforge_control.incidents.model import Signals
 from leaseforge_control.live.snapshot import Snapshot

@@ -7,7 +7,8 @@ from datetime import datetime
 from leaseforge.common.times import format_duration
 from leaseforge.features.leases.running import STUCK_S, has_expired_lease
 from leaseforge.features.leases.stalls import BlockedLines, BlockedSchedule, StalledBatch, Stalls, StuckJobs
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import JobState
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.incidents.model import MAX_EVENTS, Action, Incident, jobs_unit
 

@@ -11,12 +11,14 @@ from msgspec import Struct
 
 from leaseforge.client.enqueue_batcher import EnqueueBatcher
 from leaseforge.client.option_batcher import OptionBatcher
+from leaseforge.core.catalog.task_catalog import REUSE_S, read_recent_catalog
 from leaseforge.core.queries.jobs import job_call
-from leaseforge.core.queries.task_catalog import REUSE_S, read_recent_catalog
-from leaseforge.core.transitions.inheritance import inherit_at_once
-from leaseforge.core.transitions.journal_setting import check_journal_is_on, wait_for_postgres
+from leaseforge.core.transitions.actions.journal_setting import check_journal_is_on, wait_for_postgres
+from leaseforge.core.transitions.enqueue.inheritance import inherit_at_once
 from leaseforge.model.errors import IdempotencyConflict, LeaseforgeError
-from leaseforge.model.jobs import Durability, Job, NewJob, ResultCode
+from leaseforge.model.job_request import Durability, NewJob
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import ResultCode
 from leaseforge.model.task_options import TaskCatalog
 from leaseforge.observability import log_events, tracing
 from leaseforge.store.async_store import Store

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.bulk.actions import OpenOperations
 from leaseforge.features.workers.model import WorkerInfo, WorkerState, separate_claimed_ahead
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge_auth.access.queues import Queues, covers
 from leaseforge_control.diagnosis import Diagnosis, diagnose, needs_worker
 from leaseforge_control.incidents.model import Incident, IncidentRecord

@@ -18,7 +18,8 @@ from leaseforge.features.search.family import Family, FamilyMember
 from leaseforge.features.statistics.history import Throughput
 from leaseforge.features.statistics.trends import History
 from leaseforge.features.workers.model import WorkerInfo
-from leaseforge.model.jobs import ErrorGroup, Job
+from leaseforge.model.error_group import ErrorGroup
+from leaseforge.model.jobs import Job
 from leaseforge.model.steps import Child
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import limit_job

@@ -8,8 +8,8 @@ from typing import Any
 import leaseforge
 from leaseforge.celery.serialization import add_meta, take_meta
 from leaseforge.model.limits import LARGE_VALUE_BYTES, MAX_ERROR_ARGS_BYTES
-from leaseforge.model.payloads import decode_result, encode_json
 from leaseforge.tasks.current import run_state
+from leaseforge.values.payloads import decode_result, encode_json
 
 _ERROR_LINE = "arguments of the error: "
 

@@ -12,9 +12,10 @@ from typing import NamedTuple, Self
 
 from msgspec import UnsetType
 
-from leaseforge.core.transitions.enqueue import MakeCall, enqueue_call, enqueue_checked_jobs
+from leaseforge.core.transitions.enqueue.calls import MakeCall, enqueue_call, enqueue_checked_jobs
 from leaseforge.model.errors import StoreFull
-from leaseforge.model.jobs import Durability, Enqueued, NewJob, ResultCode
+from leaseforge.model.job_request import Durability, Enqueued, NewJob
+from leaseforge.model.states import ResultCode
 from leaseforge.store.call import Plan
 
 REMEMBER_S = 600

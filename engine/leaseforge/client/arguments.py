@@ -5,7 +5,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any
 
-from leaseforge.model.payloads import to_plain
+from leaseforge.values.payloads import to_plain
 
 
 def convert_arguments[C: type](client: C) -> C:

@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
-from leaseforge.core.transitions.inheritance import inherit_at_once, inherit_each
+from leaseforge.core.transitions.enqueue.inheritance import inherit_at_once, inherit_each
 from leaseforge.model.errors import BadInput, LeaseforgeError
-from leaseforge.model.jobs import NewJob
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.task_options import TaskCatalog
 from leaseforge.store.async_store import Store
 from leaseforge.store.shared_reads import SharedReads

@@ -8,13 +8,14 @@ from typing import Any
 
 from leaseforge.client.plans import check_timeout, id_and_queue
 from leaseforge.client.results import LONGEST_PAUSE_S, retry_until
+from leaseforge.common.times import Seconds
 from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.core.queries.moves import follow_job
 from leaseforge.features.streams.calls import StreamPage, read_streams_call, stream_topic
 from leaseforge.features.streams.cursor import StreamCursor
 from leaseforge.model.errors import JobNotFound, StoreAccessDenied, StoreUnavailable
 from leaseforge.model.job_request import JobOrId
-from leaseforge.model.jobs import ENDED, Seconds
+from leaseforge.model.states import ENDED
 from leaseforge.model.streams import StreamEvent
 from leaseforge.store.call import Plan, Watch
 lazy from leaseforge.features.streams.feeds import StreamFeeds

@@ -7,9 +7,9 @@ from django.core.signals import setting_changed
 from django.db.models.signals import post_migrate
 
 from leaseforge.client import default, eager_mode
-from leaseforge.client.django_aliases import default_options
 from leaseforge.common.config import EagerMode
-from leaseforge.transactions.django_table import create_table
+from leaseforge.django.aliases import default_options
+from leaseforge.django.table import create_table
 
 
 class LeaseforgeConfig(AppConfig):

@@ -14,16 +14,16 @@ from django.tasks.exceptions import TaskResultDoesNotExist
 from django.utils.module_loading import autodiscover_modules
 
 from leaseforge.client import Client, eager_mode
-from leaseforge.client.django_aliases import check_options
 from leaseforge.common.times import from_unix_ms
-from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times
+from leaseforge.core.transitions.enqueue.calls import Stored, enqueue_with_times
 from leaseforge.django.adapter import adapt, new_result, task_job
+from leaseforge.django.aliases import check_options
 from leaseforge.django.clients import client_for
 from leaseforge.django.results import DjangoTask, JobResult, Payload, to_django_time, to_result
+from leaseforge.django.transactions import find_transaction
 from leaseforge.model.errors import JobNotFound
-from leaseforge.model.jobs import JobRef, NewJob
+from leaseforge.model.job_request import JobRef, NewJob
 from leaseforge.tasks.codec import EMPTY_PAYLOADS
-from leaseforge.transactions.django_transactions import find_transaction
 from leaseforge.transactions.pending_jobs import PendingJob, check_order
 
 

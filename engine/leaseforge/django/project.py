@@ -6,8 +6,8 @@ from importlib import import_module
 from django.apps import apps
 from django.conf import settings
 
-from leaseforge.client.django_aliases import declared_queues
 from leaseforge.common.lazy_imports import resolve_lazy_imports
+from leaseforge.django.aliases import declared_queues
 from leaseforge.django.discovery import find_django_tasks, find_own_objects, import_task_modules
 
 import_task_modules()

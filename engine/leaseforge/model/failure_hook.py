@@ -5,11 +5,12 @@ from functools import lru_cache
 
 import msgspec
 
-from leaseforge.model.jobs import JobError, JobState
+from leaseforge.model.jobs import JobError
+from leaseforge.model.states import JobState
 
 
 class FailureHook(msgspec.Struct, frozen=True, array_like=True):
-    """The job that lib/failure_hook.lua creates. `extra` has further options, as the enqueue script takes them."""
+    """The job that settle/lib/failure_hook.lua creates. `extra` has further options, as the enqueue script takes them."""
 
     type: str
     queue: str

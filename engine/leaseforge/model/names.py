@@ -8,7 +8,7 @@ from typing import cast
 from leaseforge.common.text import truncate
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.keys import SYSTEM
-from leaseforge.model.payloads import to_plain
+from leaseforge.values.payloads import to_plain
 
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")

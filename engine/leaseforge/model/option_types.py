@@ -13,7 +13,7 @@ from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_request import AUTO_DURABILITY, Durability, to_ms
 from leaseforge.model.names import is_job_id, key_problems, name_problems, queue_name_problem, shorten_name
-from leaseforge.model.payloads import to_plain
+from leaseforge.values.payloads import to_plain
 
 
 class OptionType:

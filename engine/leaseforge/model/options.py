@@ -39,7 +39,7 @@ class Option:
     help: str = ""
     """For the command line and the console. An option without it is not a field of a request."""
     field: str = ""
-    """Its field in `NewJob` or `Options`. Default: its name."""
+    """Its field in `NewJob` or `AttemptLimits`. Default: its name."""
     api: str = ""
     """Its name in REST, gRPC and exports. Default: its name, with `_seconds` for a duration."""
     needs: str = ""

@@ -13,12 +13,12 @@ from zoneinfo import ZoneInfo, available_timezones
 
 from cronsim import CronSim
 
-from leaseforge.common.times import from_unix_ms
+from leaseforge.common.times import Seconds, from_unix_ms
 from leaseforge.common.typed_text import DASHES, unquote
 from leaseforge.model.cron import clean_cron, cron_problem, cron_warning, describe_cron
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.jobs import Seconds, to_ms
-from leaseforge.model.payloads import to_plain, to_plain_date
+from leaseforge.model.job_request import to_ms
+from leaseforge.values.payloads import to_plain, to_plain_date
 
 Overlap = Literal["skip", "queue", "allow", "replace"]
 Missed = Literal["run_once", "skip"]

@@ -13,12 +13,12 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.model.annotations import Path, without_type_arguments
 from leaseforge.model.carried import CLASSES, read_context
 from leaseforge.model.job_request import NewJob
-from leaseforge.model.payloads import SIMPLE_TYPES
-from leaseforge.model.round_trip import find_part, find_record_bases, format_path, list_parts
-from leaseforge.model.stored_classes import MAX_PARTS, MAX_PARTS_OF_CLASS, StoredClass, short_name
+from leaseforge.values.annotations import Path, without_type_arguments
+from leaseforge.values.payloads import SIMPLE_TYPES
+from leaseforge.values.round_trip import find_part, find_record_bases, format_path, list_parts
+from leaseforge.values.stored_classes import MAX_PARTS, MAX_PARTS_OF_CLASS, StoredClass, short_name
 
 _SMALL_BYTES = 4096
 _MANY_ITEMS = 100

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.json_depth import check_json_depth
+from leaseforge.values.json_depth import check_json_depth
 
 MAX_VALUE_BYTES = 64 * 1024
 MAX_STREAM_BYTES = 1024 * 1024
@@ -42,7 +42,7 @@ def assemble_parts(events: Iterable[StreamEvent]) -> dict[str, list[Any]]:
     return {part: values for part, values in parts.items() if values}
 
 
-def encode_value(value: object) -> bytes:
+def encode_emitted(value: object) -> bytes:
     """Returns the JSON of an emitted value. Raises BadInput."""
     try:
         encoded = _encode(value).encode()

@@ -6,7 +6,7 @@ from typing import Any
 
 from leaseforge.common.redaction import MASK, is_secret, item_name, redacted_text
 from leaseforge.common.sentry_frames import attach_stack, list_frames, list_stacks
-from leaseforge.model.payloads import decode_result
+from leaseforge.values.payloads import decode_result
 
 _TEXT_FIELDS = ("logentry", "message", "breadcrumbs", "extra")
 _QUOTES = "'\""

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 from leaseforge.common.warn import warn_once
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.payloads import to_plain
+from leaseforge.values.payloads import to_plain
 
 _PLACEHOLDER = re.compile(r"\{(\w+)[}.\[!:]|%\((\w+)\)")
 _EFFECTS = {

@@ -7,7 +7,7 @@ from leaseforge.common.times import Seconds
 from leaseforge.model.hints import CELERY_RESULT_ATTRIBUTES, explain_missing_attributes
 from leaseforge.model.job_request import JobRef, Out
 lazy from leaseforge.client import default  # defining a task needs no client
-lazy from leaseforge.tasks.django_connections import note_inherited_transactions
+lazy from leaseforge.django.connections import note_inherited_transactions
 
 
 def _note_inherited_transactions() -> None:

@@ -12,12 +12,12 @@ import msgspec
 from leaseforge.model.errors import BadInput
 from leaseforge.model.failure_hook import FailureHook, JobFailure
 from leaseforge.model.job_options import from_python
-from leaseforge.model.jobs import NewJob, Parent
+from leaseforge.model.job_request import NewJob, Parent
 from leaseforge.model.options import read_options
 from leaseforge.model.validation import plain_job, set_options
 from leaseforge.tasks.codec import Codec
 from leaseforge.tasks.errors import TaskError
-lazy from leaseforge.core.transitions.enqueue import pack_job
+lazy from leaseforge.core.transitions.enqueue.calls import pack_job
 
 if TYPE_CHECKING:
     from leaseforge.tasks.definition import AnyTask
@@ -53,7 +53,7 @@ def _create_job(hook: AnyTask, payload: bytes) -> NewJob:
 
 
 def create_hook_job(hook: AnyTask, job: NewJob, failure: JobFailure) -> NewJob:
-    """Does what lib/failure_hook.lua does, for tests without Redis."""
+    """Does what settle/lib/failure_hook.lua does, for tests without Redis."""
     return replace(
         _create_job(hook, job.payload),
         content_type=job.content_type,

@@ -12,9 +12,9 @@ from typing import Any, NoReturn
 import msgspec
 from msgspec import inspect
 
-from leaseforge.model.payloads import to_plain
-from leaseforge.model.pydantic_types import TEXT_CONVERSIONS, PydanticType, is_model
 from leaseforge.model.task_options import Computed, FieldKind
+from leaseforge.values.payloads import to_plain
+from leaseforge.values.pydantic_types import TEXT_CONVERSIONS, PydanticType, is_model
 
 _KINDS: dict[type, FieldKind] = {
     inspect.StrType: "str",

@@ -9,8 +9,8 @@ from functools import partial
 from types import SimpleNamespace, UnionType
 from typing import Any
 
-from leaseforge.model.annotations import MISSING
 from leaseforge.model.retry_policy import Continue
+from leaseforge.values.annotations import MISSING
 lazy from leaseforge.tasks.context import Context
 
 POSITIONAL = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)

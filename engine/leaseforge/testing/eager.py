@@ -14,14 +14,16 @@ from typing import Any, Unpack
 from leaseforge.client import Client, plans, results
 from leaseforge.client.acknowledged import AcknowledgedJobs
 from leaseforge.client.results import has_running_loop
+from leaseforge.common.times import Seconds
+from leaseforge.django.connections import pass_on_shared_connections, share_async_connections, share_connections
 from leaseforge.model.errors import JobFailed, JobNotFound
-from leaseforge.model.job_request import NO_PAYLOAD, JobOrId
-from leaseforge.model.jobs import Job, JobOptions, JobRef, JobState, NewJob, Seconds
+from leaseforge.model.job_request import NO_PAYLOAD, JobOptions, JobOrId, JobRef, NewJob
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import JobState
 from leaseforge.model.streams import StreamEvent
 from leaseforge.observability import sentry, tracing
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.tasks.definition import AnyTask, build_job
-from leaseforge.tasks.django_connections import pass_on_shared_connections, share_async_connections, share_connections
 from leaseforge.testing.eager_jobs import EagerAttempt, EagerJob, EndedJob, check_unique_key
 
 MAX_KEPT_JOBS = 10_000

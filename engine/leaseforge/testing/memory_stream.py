@@ -6,7 +6,7 @@ from itertools import chain
 from leaseforge.features.streams.buffer import StreamBuffer
 from leaseforge.features.streams.calls import BEGINNING, Entry, Position, StreamPage
 from leaseforge.features.streams.cursor import StreamCursor
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.streams import StreamEvent, assemble_parts
 from leaseforge_worker.jobs.job import ClaimedJob
 

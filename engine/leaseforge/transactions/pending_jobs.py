@@ -7,9 +7,10 @@ from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times, preview_enqueue
+from leaseforge.core.transitions.enqueue.calls import Stored, enqueue_with_times, preview_enqueue
 from leaseforge.model.errors import BadInput, FieldProblem, pending_ids
-from leaseforge.model.jobs import Enqueued, NewJob, ResultCode
+from leaseforge.model.job_request import Enqueued, NewJob
+from leaseforge.model.states import ResultCode
 from leaseforge.model.validation import random_id
 from leaseforge.observability import tracing
 from leaseforge.store.sync_store import SyncStore

@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from functools import partial
 
-from leaseforge.tasks.django_connections import has_database
+from leaseforge.django.connections import has_database
 from leaseforge.transactions.sender import Target
-lazy from leaseforge.transactions import django_table  # needs Django
+lazy from leaseforge.django import table as django_table  # needs Django
 
 type Relay = Callable[[Target], int | None]
 """Blocks while it runs `Sender.relay` on a separate connection."""

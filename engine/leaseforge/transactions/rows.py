@@ -9,9 +9,9 @@ from zlib import crc32
 
 import msgspec
 
-from leaseforge.model.jobs import NewJob
-from leaseforge.model.payloads import to_plain_date
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.validation import check_job
+from leaseforge.values.payloads import to_plain_date
 
 _DEFAULTS = {each.name: each.default for each in fields(NewJob) if each.name not in ("task", "inherits", "receipt")}
 _read_fields = attrgetter(*_DEFAULTS)

@@ -10,10 +10,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from leaseforge.core.transitions.enqueue import Stored, enqueue_with_times, read_receipts
+from leaseforge.core.transitions.enqueue.calls import Stored, enqueue_with_times, read_receipts
 from leaseforge.model.errors import BadInput, LeaseforgeError, StoreUnavailable
-from leaseforge.model.jobs import NewJob, ResultCode
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.limits import MAX_BULK
+from leaseforge.model.states import ResultCode
 from leaseforge.transactions.dialects import TABLE_NAME
 from leaseforge.transactions.rows import Row, decode_job, find_line
 from leaseforge.transactions.table import MAX_ROWS, Table

@@ -4,7 +4,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.worker import Outcome, exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.store.async_store import Store
 from leaseforge_auth.audit.entries import Entry, decode
 from leaseforge_auth.audit.store import read_entries_after

@@ -5,12 +5,12 @@ from typing import Any
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import delete_job, retry_job
+from leaseforge.core.transitions.actions.jobs import delete_job, retry_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.bulk.actions import create_operation, get_operation
 from leaseforge.features.bulk.model import BulkAction, BulkRequest
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import parse_query
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role

@@ -10,8 +10,9 @@ from typing import Any
 import httpx
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore, connect_sync

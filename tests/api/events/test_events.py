@@ -13,10 +13,11 @@ import httpx
 import pytest
 from litestar import Litestar
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import delete_job, promote_job
-from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.core.transitions.worker import Outcome, progress_call
+from leaseforge.core.transitions.actions.jobs import delete_job, promote_job
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.claim.leases import progress_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.bulk.actions import create_operation, list_operations
 from leaseforge.features.bulk.model import BulkAction, BulkRequest
 from leaseforge.model.query import parse_query

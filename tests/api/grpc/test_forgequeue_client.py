@@ -11,7 +11,7 @@ from grpc_tools import protoc
 
 from leaseforge import Context, Worker, task
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 from tests.api.grpc.conftest import gateway
 from tests.support import eventually

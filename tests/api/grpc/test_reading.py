@@ -6,8 +6,8 @@ from typing import Any
 import grpc
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.limits import MAX_RESULT_BYTES
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store

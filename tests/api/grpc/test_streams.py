@@ -6,7 +6,7 @@ import grpc
 import pytest
 
 from leaseforge.core.queries.jobs import list_jobs
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.grpc.queue_pb2 import EnqueueResult, EnqueueTasksRequest, NewTask
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub

@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.search import payloads
 from leaseforge.model import limits
 from leaseforge.model.validation import new_job

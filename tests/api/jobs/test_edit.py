@@ -3,8 +3,8 @@
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.schedules.actions import get_schedule, save_schedule
 from leaseforge.model.schedule import Schedule
 from leaseforge.model.validation import new_job

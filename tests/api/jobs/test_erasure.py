@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 import asyncpg
 import pytest
 
-from leaseforge.core.transitions.journal_setting import enable_journal
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.bulk.history_search import run_history_searches
 from leaseforge_control.background import bulk_runner
 from tests.api.conftest import serving

@@ -4,8 +4,9 @@ import pytest
 
 from leaseforge.client.operations import Operations
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.worker import Outcome, log_call
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.claim.leases import log_call
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.jobs import action_routes
 from leaseforge_auth.access.permissions import Role

@@ -6,8 +6,8 @@ from unittest.mock import patch
 import pytest
 
 from leaseforge.core.queries.find_queues import find_queues_with
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import delete_job
+from leaseforge.core.transitions.actions.jobs import delete_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.api.conftest import Client

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role

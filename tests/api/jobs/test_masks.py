@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge_auth.access.permissions import Role
 from tests.api.support import claim_next, settle
 from tests.support.secret_values import SECRETS

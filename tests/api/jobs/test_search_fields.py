@@ -1,6 +1,6 @@
 """Search fields over HTTP."""
 
-from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.core.catalog.search_fields import publish_search_fields
 from leaseforge.store.async_store import Store
 from tests.api.conftest import Client
 

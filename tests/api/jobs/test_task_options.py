@@ -7,7 +7,7 @@ import grpc
 import pytest
 
 from leaseforge import AsyncClient, BadInput, Worker, named_job, task
-from leaseforge.core.queries.task_catalog import read_recent_catalog
+from leaseforge.core.catalog.task_catalog import read_recent_catalog
 from leaseforge_api.grpc import queue_pb2 as messages
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub
 from tests.api.grpc.conftest import as_metadata, gateway

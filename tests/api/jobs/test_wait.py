@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import pytest
 
 from leaseforge import Client
-from leaseforge.core.transitions.job_actions import delete_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import delete_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.observability.metrics import Histogram
 from leaseforge_api.events import stream

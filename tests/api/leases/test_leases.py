@@ -2,9 +2,10 @@ import pytest
 from msgspec.structs import replace
 
 from leaseforge.core.queries.queues import list_queues
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.worker import exchange_call, progress_call
+from leaseforge.core.transitions.actions.jobs import cancel_job
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.claim.leases import progress_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
 from leaseforge.features.leases.running import list_running
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.keys import queue_key

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 import redis
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.statistics.history import SERIES, WEEK_S, roll_up_all
 from leaseforge.features.statistics.releases import Release, record_releases
 from leaseforge.model.keys import system_key

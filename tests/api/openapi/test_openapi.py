@@ -10,7 +10,7 @@ from typing import Any
 import jsonschema
 import pytest
 
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.openapi.document import document as document_of
 from leaseforge_api.settings import ServerSettings

@@ -1,4 +1,4 @@
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from tests.console import sample
 
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from leaseforge import Schedule
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.schedules.actions import declare_schedule
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store

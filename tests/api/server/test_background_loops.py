@@ -8,8 +8,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from leaseforge.model import limits
-from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import system_key
+from leaseforge.model.states import JobState
 from leaseforge.observability import heartbeats
 from leaseforge_api import runtime
 from leaseforge_api.server import query_check

@@ -9,8 +9,8 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from leaseforge.model.errors import BadInput
-from leaseforge.model.json_depth import MAX_JSON_DEPTH, check_json_depth
 from leaseforge.model.limits import MAX_TAGS
+from leaseforge.values.json_depth import MAX_JSON_DEPTH, check_json_depth
 from leaseforge_api.jobs.requests import EnqueueManyRequest, JobRequest, job_from
 from leaseforge_api.server.bodies import MAX_BODY_BYTES, read_json
 from tests.support.generated_json import draw_documents, draw_text, write_string

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.steps import StepError, StepKind
 from leaseforge_auth.access.permissions import Role
 from tests.support.live_queue import LiveQueue

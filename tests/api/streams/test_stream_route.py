@@ -8,9 +8,9 @@ import pytest
 
 from leaseforge import named_job
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import delete_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import delete_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.errors import NotAuthenticated

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 import redis
 
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.features.journal.migrate import migrate
 from leaseforge.store.async_store import Store
 from tests.api.conftest import Client, serving

@@ -8,8 +8,8 @@ import redis
 from prometheus_client.parser import text_string_to_metric_families
 from structlog.testing import capture_logs
 
-from leaseforge.core.transitions.queue_actions import configure_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.queues import configure_queue
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.store.async_store import Store, connect
 from leaseforge_api.metrics.server_metrics import Scrapes, ServerMeters
 from leaseforge_auth.access.permissions import Role

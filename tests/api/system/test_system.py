@@ -6,8 +6,8 @@ import pytest
 import redis
 from litestar import Litestar
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store

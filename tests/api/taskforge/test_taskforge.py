@@ -7,12 +7,12 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import list_queues
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.workers.task_info import publish_task_defaults
-from leaseforge.model.jobs import JobState
 from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role

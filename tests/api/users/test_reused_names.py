@@ -5,7 +5,7 @@ import json
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.schedules.actions import run_schedule
 from leaseforge_auth import keys
 from leaseforge_auth.access.jobs import is_creator

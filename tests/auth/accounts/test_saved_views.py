@@ -3,7 +3,7 @@
 import pytest
 
 from leaseforge.model.errors import BadInput
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.saved_views import MAX_VIEWS_PER_ACCOUNT, delete_view, list_views, rename_view, save_view

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.features.bulk.actions import list_operations
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.api_client import bulk

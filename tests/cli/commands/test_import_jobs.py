@@ -8,13 +8,14 @@ from uuid import uuid4
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.search.counts import count_jobs
-from leaseforge.model.jobs import JobState, WaitReason
+from leaseforge.model.jobs import WaitReason
 from leaseforge.model.query import parse_query
+from leaseforge.model.states import JobState
 from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect

@@ -1,6 +1,6 @@
 import pytest
 
-from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import add, state
 from tests.support import eventually_sync

@@ -19,11 +19,11 @@ import pytest
 from leaseforge import Client
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import list_queues
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.features.embedded.binary import BUNDLED, find_binary
 from leaseforge.features.embedded.server import EmbeddedServer
 from leaseforge.features.workers.queries import list_workers
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from leaseforge_cli.exit_codes import ExitCode

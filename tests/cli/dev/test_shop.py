@@ -3,11 +3,11 @@
 import pytest
 
 from leaseforge.core.queries.queues import list_queues
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.features.schedules.calls import names_call
 from leaseforge.features.search.find import find_jobs
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import parse_query
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge_cli.dev import demo_load

@@ -9,7 +9,7 @@ import sys
 import httpx
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode

@@ -12,7 +12,7 @@ import pytest
 from leaseforge.common.packages import install_command
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest, EnqueueTaskResponse
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceServicer, add_QueueServiceServicer_to_server

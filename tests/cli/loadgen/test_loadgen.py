@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.api_client.saved_login import ApiCredentials
 from leaseforge_cli.exit_codes import ExitCode

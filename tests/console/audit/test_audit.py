@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.features.bulk.actions import create_operation
 from leaseforge.features.bulk.model import BulkAction, BulkRequest
 from leaseforge.features.schedules.actions import save_schedule

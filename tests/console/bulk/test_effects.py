@@ -3,10 +3,10 @@
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk import results
 from leaseforge.features.bulk.model import BulkAction, BulkRequest

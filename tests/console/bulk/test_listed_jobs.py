@@ -8,12 +8,12 @@ from urllib.parse import urlencode
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import DeleteOptions, cancel_job, delete_job
-from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import DeleteOptions, cancel_job, delete_job
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.bulk.model import ACTION_STATES, BulkAction
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge_console.bulk import routes
 from leaseforge_console.dead import views as dead_views

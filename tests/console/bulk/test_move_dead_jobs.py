@@ -3,8 +3,8 @@
 import re
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.queue_actions import configure_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.queues import configure_queue
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.errors import JobNotFound
 from tests.api.support import claim_job, kill_job, settle
 from tests.console.browsing import words

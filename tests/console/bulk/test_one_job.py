@@ -4,10 +4,10 @@ import pytest
 
 from leaseforge.client.operations import Operations
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, reprioritise_job, requeue_job
-from leaseforge.core.transitions.queue_actions import configure_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, reprioritise_job, requeue_job
+from leaseforge.core.transitions.actions.queues import configure_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.bulk.actions import list_operations
 from leaseforge.model.validation import new_job
 from leaseforge_console.bulk import routes

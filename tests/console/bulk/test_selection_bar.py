@@ -3,8 +3,8 @@
 import pytest
 
 from leaseforge.features.bulk.model import BulkAction
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery
+from leaseforge.model.states import JobState
 from leaseforge_console.bulk.selection import LABELS, selection_bar
 
 

@@ -5,7 +5,7 @@ import pytest
 from httpx import Response
 
 from leaseforge.core.queries.jobs import Page
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.store.async_store import Store
 from leaseforge_console.dead import views
 from leaseforge_console.dead.search import parse_search

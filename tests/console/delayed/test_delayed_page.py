@@ -4,12 +4,12 @@ import re
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model import limits
 from leaseforge.model.validation import new_job
-from leaseforge_console.live import find_regions
+from leaseforge_console.web.live import find_regions
 from tests.api.support import claim_job, settle
 from tests.console.browsing import live_regions
 

@@ -5,8 +5,8 @@ from itertools import count
 import pytest
 from msgspec import structs
 
-from leaseforge.core.transitions.job_actions import DeleteOptions, cancel_job, delete_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import DeleteOptions, cancel_job, delete_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.statistics.history import roll_up_all
 from leaseforge.features.workers.crashes import record_crash
 from leaseforge.features.workers.model import WorkerState

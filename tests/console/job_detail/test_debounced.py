@@ -3,8 +3,8 @@
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import reschedule_job
+from leaseforge.core.transitions.actions.jobs import reschedule_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.validation import new_job
 from tests.console.browsing import hidden_fields
 

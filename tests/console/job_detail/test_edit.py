@@ -10,10 +10,11 @@ import httpx
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import retry_job
-from leaseforge.core.transitions.worker import Outcome
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.core.transitions.actions.jobs import retry_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role

@@ -4,9 +4,9 @@ import hashlib
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import promote_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import promote_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.retry_policy import Retry, revision_of
 from leaseforge.model.validation import new_job
 from tests.api.support import claim_next, settle

@@ -5,8 +5,9 @@ import json
 import re
 from typing import Any
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import Outcome, log_call
+from leaseforge.core.transitions.claim.leases import log_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_console.job_detail.diff import MAX_ROWS

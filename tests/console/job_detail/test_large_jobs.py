@@ -11,7 +11,7 @@ from tests.support.event_loop import record_threads
 @pytest.mark.parametrize(
     ("path", "function"),
     [
-        ("/console/jobs/{id}", "leaseforge_console.payloads.show"),
+        ("/console/jobs/{id}", "leaseforge_console.formatting.payloads.show"),
         ("/console/jobs/{id}/payload", "leaseforge_console.job_detail.routes.as_file"),
         ("/console/export/jobs.csv?payloads=true", "leaseforge_console.jobs.export_file.shown"),
     ],

@@ -13,12 +13,13 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import get_queue, list_queue_names
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
-from leaseforge_console.filters import TIME_ZONE
+from leaseforge_console.formatting.filters import TIME_ZONE
 from leaseforge_console.job_detail.new_views import blank, parse_job
 from tests.api.support import report_worker
 from tests.console.browsing import Visitor, hidden_fields, words

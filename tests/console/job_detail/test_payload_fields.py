@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from leaseforge.features.workers.task_info import publish_payload_schemas
-from leaseforge.model.payloads import json_schema
 from leaseforge.store.async_store import Store
+from leaseforge.values.payloads import json_schema
 from leaseforge_console.job_detail.payload_form import MAX_FIELDS, PayloadForm, payload_form, payload_of, texts_of
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.console.job_detail.test_new_job import PATH, job_behind

@@ -4,10 +4,10 @@ import html
 import re
 from dataclasses import replace
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import cancel_call
+from leaseforge.core.transitions.actions.jobs import cancel_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.batches.producer import add_to_batch, create_batch
-from leaseforge.model.jobs import Parent
+from leaseforge.model.job_request import Parent
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.console.browsing import Visitor, words

@@ -4,7 +4,7 @@ import pytest
 
 from leaseforge import task
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.features.schedules.actions import get_schedule
 from tests.console.browsing import words
 from tests.support.published_tasks import disable_catalog_caches, publish

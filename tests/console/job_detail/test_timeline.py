@@ -5,11 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import DeleteOptions, delete_job, retry_job
-from leaseforge.core.transitions.steps import review_signal_call, signal_job
-from leaseforge.core.transitions.worker import Outcome, log_call
+from leaseforge.core.transitions.actions.jobs import DeleteOptions, delete_job, retry_job
+from leaseforge.core.transitions.claim.leases import log_call
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.steps.calls import review_signal_call, signal_job
 from leaseforge.features.search.family import FamilyMember
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.steps import StepError, StepKind
 from leaseforge_console.job_detail.history import Event, list_events
 from leaseforge_console.job_detail.relatives import choose_relatives

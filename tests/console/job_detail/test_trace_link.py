@@ -2,7 +2,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.console.browsing import Visitor

@@ -2,8 +2,10 @@ from dataclasses import replace
 
 import pytest
 
-from leaseforge.model.jobs import Job, JobState, LogLine, Members, Options
+from leaseforge.model.job_request import AttemptLimits
+from leaseforge.model.jobs import Job, LogLine, Members
 from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge.model.states import JobState
 from leaseforge_console.job_detail import views
 from leaseforge_console.job_detail.history import list_events
 from tests.console.sample import NOW, ago, attempt, job
@@ -19,7 +21,9 @@ TRACEBACK = """Traceback (most recent call last):
 def test_history_counts_only_failures_and_puts_log_lines_under_their_attempt() -> None:
     failures = [attempt(number, "failed", began_s=9, ended_s=8, kind="Timeout") for number in (2, 3)]
     history = (attempt(1, "lost", began_s=50, ended_s=20), *failures)
-    failed = job(JobState.DEAD, attempts=3, failures=2, reason="attempts_exhausted", history=history, options=Options())
+    failed = job(
+        JobState.DEAD, attempts=3, failures=2, reason="attempts_exhausted", history=history, options=AttemptLimits()
+    )
 
     events = list_events(failed, [LogLine(1, NOW, failures[0].fence, "charging")], NOW)
 
@@ -71,7 +75,7 @@ def test_release_counts_as_clean_only_if_all_workers_run_it(running: set[str], i
 
 
 def test_details_prefer_own_options_to_task_defaults() -> None:
-    options = Options(max_attempts=0, backoff_base_ms=2_000)
+    options = AttemptLimits(max_attempts=0, backoff_base_ms=2_000)
 
     details = dict(views.list_details(job(options=options), NOW, RetryPolicy(timeout_ms=30_000)))
 

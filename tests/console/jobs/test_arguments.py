@@ -7,11 +7,11 @@ from urllib.parse import quote
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
 from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge_auth.access.permissions import Role
-from leaseforge_console.filters import job_summary
+from leaseforge_console.formatting.filters import job_summary
 from leaseforge_control.reads import argument_search
 from tests.console import sample
 from tests.console.browsing import live_regions, words

@@ -15,8 +15,8 @@ from litestar import Litestar
 from structlog.testing import capture_logs
 
 from leaseforge.common.redaction import redact
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.search.export import export_jobs
 from leaseforge.model.validation import new_job
 from leaseforge.observability import log_events

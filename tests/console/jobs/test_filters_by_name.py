@@ -7,12 +7,12 @@ from urllib.parse import unquote_plus
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.model.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import declare_account
-from leaseforge_console.cache import TimedCache
-from leaseforge_console.live import find_regions
+from leaseforge_console.web.cache import TimedCache
+from leaseforge_console.web.live import find_regions
 from leaseforge_control.reads.reader import Reader
 from tests.console.browsing import words
 from tests.console.conftest import PASSWORD, PASSWORD_HASH

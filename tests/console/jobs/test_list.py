@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.queries.search_fields import publish_search_fields
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.job_actions import delete_job
+from leaseforge.core.catalog.search_fields import publish_search_fields
+from leaseforge.core.transitions.actions.jobs import delete_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
 from leaseforge.model import limits
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import new_job

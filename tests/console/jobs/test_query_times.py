@@ -8,11 +8,11 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.query import Term
 from leaseforge.model.ranges import add_offsets
 from leaseforge.model.validation import new_job
-from leaseforge_console.filters import TIME_ZONE
+from leaseforge_console.formatting.filters import TIME_ZONE
 from leaseforge_console.jobs.query_times import describe_time
 from tests.console.browsing import words
 from tests.console.jobs.test_list import listed

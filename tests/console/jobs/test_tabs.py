@@ -2,12 +2,12 @@
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.search.counts import JobCounts
 from leaseforge.features.search.find import JobPage
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import parse_query
+from leaseforge.model.states import JobState
 from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge_auth.access.permissions import Role

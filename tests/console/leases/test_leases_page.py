@@ -6,8 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.job_actions import cancel_job, restart_job
-from leaseforge.core.transitions.worker import Outcome, exchange_call, progress_call
+from leaseforge.core.transitions.actions.jobs import cancel_job, restart_job
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.claim.leases import progress_call
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.statistics.history import get_type_statistics
 from leaseforge.features.workers.model import ReportedJob
 from leaseforge.features.workers.registration import register_worker

@@ -9,14 +9,14 @@ import pytest
 
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.queues import PausedKey
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.features.statistics.history import WEEK_S
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge_console.layout import visible_incidents
 from leaseforge_console.overview import attention, views
 from leaseforge_console.queues.views import queue_row
+from leaseforge_console.web.layout import visible_incidents
 from leaseforge_control.incidents import rules
 from leaseforge_control.incidents.model import Signals
 from leaseforge_control.incidents.store import list_open

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.api.support import kill_job

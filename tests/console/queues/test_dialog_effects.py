@@ -2,8 +2,8 @@
 
 import pytest
 
-from leaseforge.core.transitions.worker import Outcome
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.model.states import JobState
 from leaseforge_console.queues import selection_routes
 from tests.support.live_queue import LiveQueue, trim_call
 

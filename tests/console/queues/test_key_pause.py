@@ -7,9 +7,9 @@ import pytest
 from msgspec import structs
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
-from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.statistics.history import sample_waiting_call
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.validation import new_job

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.validation import new_job
+from leaseforge_console.formatting.tables import TableQuery
 from leaseforge_console.queues import views
-from leaseforge_console.tables import TableQuery
 from tests.console import sample
 
 

@@ -7,11 +7,11 @@ import pytest
 from msgspec import structs
 
 from leaseforge import named_job
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
-from leaseforge.core.transitions.steps import signal_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.steps.calls import signal_job
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.workers.model import WorkerState
 from leaseforge.features.workers.registration import register_worker

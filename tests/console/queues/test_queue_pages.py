@@ -6,10 +6,10 @@ from dataclasses import replace
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
-from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.core.transitions.actions.jobs import cancel_job
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
 from leaseforge.features.search.composition import get_composition
 from leaseforge.features.search.counts import count_jobs
 from leaseforge.features.statistics.history import Rate
@@ -18,9 +18,9 @@ from leaseforge.model.query import parse_query
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
-from leaseforge_console.live import find_regions
+from leaseforge_console.formatting.tables import TablePage, TableQuery
 from leaseforge_console.queues import views
-from leaseforge_console.tables import TablePage, TableQuery
+from leaseforge_console.web.live import find_regions
 from leaseforge_control.incidents.model import Action, Incident
 from leaseforge_control.live.snapshot import Snapshot
 from tests.api.support import kill_job, worker_report

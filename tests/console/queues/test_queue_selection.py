@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from leaseforge.core.queries.queues import list_queues
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue
 from leaseforge_auth.accounts.store import create_account
 from tests.console.browsing import words
 from tests.console.conftest import PASSWORD, PASSWORD_HASH

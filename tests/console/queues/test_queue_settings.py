@@ -8,16 +8,16 @@ from urllib.parse import urlencode
 import pytest
 
 from leaseforge.core.queries.queues import QueueLimits, get_queue
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.queue_actions import configure_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.queues import configure_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.errors import BadInput
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.audit.search import Filter, search
-from leaseforge_console.forms import FormData
 from leaseforge_console.queues import action_routes, settings
+from leaseforge_console.web.forms import FormData
 from tests.api.support import claim_job, settle
 from tests.console import sample
 from tests.console.browsing import Visitor, hidden_fields, words

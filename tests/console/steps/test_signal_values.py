@@ -12,10 +12,10 @@ import msgspec
 import pydantic
 import pytest
 
-from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput
 from leaseforge.model.steps import Step, StepKind, StepState
-from leaseforge.tasks import step_values
+from leaseforge.steps import outcomes as step_values
+from leaseforge.values import payloads
 from leaseforge_console.steps.signals import describe_field, read_signal
 
 ID = "8f3b0c52-6d0e-4b7b-9d0c-2f6d1b7f3c11"

@@ -5,10 +5,10 @@ import time
 
 import pytest
 
-from leaseforge.core.transitions.follow_ups import advance_children_call
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, requeue_job
-from leaseforge.core.transitions.steps import decide_step, skip_step
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, requeue_job
+from leaseforge.core.transitions.outbox.follow_ups import advance_children_call
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.steps.calls import decide_step, skip_step
 from leaseforge.model.steps import MAX_STEPS, StepError, StepKind
 from tests.console.browsing import words
 from tests.support import eventually

@@ -3,7 +3,7 @@
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.streams import StreamEvent
 from leaseforge_auth.access.permissions import Role
 from leaseforge_console.streams.views import SHOWN_BYTES, build_output

@@ -6,8 +6,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.journal.lag import JournalLag
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store

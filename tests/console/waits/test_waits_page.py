@@ -9,18 +9,18 @@ import pytest
 
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.queries.steps import get_step
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, requeue_job
-from leaseforge.core.transitions.steps import decide_step
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, requeue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.steps.calls import decide_step
 from leaseforge.features.search.reindex import reindex_queue
 from leaseforge.features.waits import queries
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.steps import StepKind, StepState
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.audit.entries import Step, decode
 from leaseforge_auth.audit.store import read_newest_entries
-from leaseforge_console.cache import TimedCache
 from leaseforge_console.waits import routes, views
+from leaseforge_console.web.cache import TimedCache
 from leaseforge_control.background import wait_counter
 from leaseforge_control.live.snapshot import Snapshot
 from tests.console.browsing import hidden_fields, words

@@ -5,10 +5,10 @@ from datetime import UTC, datetime, timedelta
 
 from msgspec.structs import replace
 
-from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.actions.queues import configure_queue
 from leaseforge.features.workers.model import RecentAttempts, TypeAttempts, WorkerState
 from leaseforge.features.workers.registration import register_worker
-from leaseforge_console.filters import NOTHING
+from leaseforge_console.formatting.filters import NOTHING
 from leaseforge_control.incidents.model import Incident, Suspect
 from leaseforge_control.incidents.rules import SEE_WORKERS
 from leaseforge_control.incidents.store import sync_incidents

@@ -6,8 +6,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import sweep_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.sweep.calls import sweep_call
 from leaseforge.features.statistics.releases import Release
 from leaseforge.features.workers.crashes import record_crash
 from leaseforge.features.workers.leases import Lease, ReportedJobLease
@@ -19,7 +19,7 @@ from leaseforge.model.keys import queue_key, system_key
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
-from leaseforge_console.tables import TableQuery
+from leaseforge_console.formatting.tables import TableQuery
 from leaseforge_console.workers import views
 from tests.api.support import RUN_ID, claim_job, report_worker, worker_report
 from tests.console import sample

@@ -5,7 +5,7 @@ import pytest
 
 from leaseforge import task
 from leaseforge.core.queries.jobs import list_jobs
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub
 from leaseforge_worker.queue_guards import parse_guards

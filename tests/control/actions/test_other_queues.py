@@ -10,10 +10,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from msgspec import structs
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.bulk.actions import create_operation
 from leaseforge.features.bulk.model import BulkAction, BulkRequest
 from leaseforge.features.schedules.actions import save_schedule
@@ -38,8 +38,8 @@ from tests.api.test_routes import ROUTES
 from tests.console.browsing import words
 from tests.console.conftest import PASSWORD, PASSWORD_HASH
 from tests.console.furnished import Texts, furnish, read, walk
-from tests.console.test_stream import Stream
 from tests.console.test_twice import Installation, browser
+from tests.console.web.test_stream import Stream
 from tests.control.actions.limited import check_refusal, create_token, limit_root
 from tests.support.history import plant_runs
 from tests.support.invalid_data import store_unchecked_job

@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.model import BulkAction, BulkRequest
 from leaseforge.model.errors import InvalidTransition
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import parse_query
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.accounts.passwords import Passwords

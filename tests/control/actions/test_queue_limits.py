@@ -8,7 +8,7 @@ import re
 import grpc
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.actions import get_operation
 from leaseforge.features.bulk.model import BulkState

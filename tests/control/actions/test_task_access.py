@@ -6,9 +6,9 @@ import grpc
 import pytest
 
 from leaseforge import task
-from leaseforge.core.queries.task_catalog import read_catalog
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.catalog.task_catalog import read_catalog
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.task_options import TaskCatalog, TaskOptions, TaskVersion, VersionState
 from leaseforge.model.validation import new_job
 from leaseforge_api.grpc import queue_pb2 as messages

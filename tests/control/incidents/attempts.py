@@ -1,11 +1,12 @@
 """Runs attempts of jobs without a worker."""
 
 from leaseforge.core.queries.jobs import list_jobs
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import promote_job
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.actions.jobs import promote_job
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.model.keys import queue_key
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from tests.api.support import NUMBERS, RUN_ID
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from leaseforge.core.queries.queues import QueueLimits
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.validation import new_job
 from leaseforge_control.incidents.dead_jobs import check_dead_jobs
 from leaseforge_control.incidents.model import Signals

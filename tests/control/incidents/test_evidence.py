@@ -4,7 +4,7 @@ import pytest
 
 from leaseforge import Retry, Steps, current_context, task
 from leaseforge.celery import Celery
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.workers.model import Command, WorkerState
 from leaseforge.features.workers.registration import command_worker
 from leaseforge_control.alerts.model import AlertFilter

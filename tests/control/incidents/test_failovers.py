@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.journal.lag import JournalLag
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect

@@ -2,8 +2,8 @@
 
 import pytest
 
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.live.snapshot_cache import read_snapshot
 from tests.support.live_queue import LiveQueue

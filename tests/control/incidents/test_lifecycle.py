@@ -8,9 +8,9 @@ import pytest
 import redis
 
 from leaseforge import Schedule
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import promote_job, requeue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import promote_job, requeue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.schedules.actions import delete_schedule, save_schedule
 from leaseforge.features.statistics.history import Point
 from leaseforge.features.workers.model import WorkerState

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.transitions.trimming import Dropped
+from leaseforge.core.transitions.sweep.trimming import Dropped
 from leaseforge_control.incidents.memory import check_dropped
 from leaseforge_control.incidents.model import Signals
 from leaseforge_control.incidents.store import list_open

@@ -7,13 +7,13 @@ import pytest
 
 from leaseforge import Retry, Steps, task
 from leaseforge.celery import Celery
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.mark_error_known import mark_error_known
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.mark_error_known import mark_error_known
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.statistics.releases import Release, record_releases
-from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge_control.alerts.messages import find_due_messages
 from leaseforge_control.alerts.model import AlertFilter, AlertRule

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.queue_actions import configure_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job
+from leaseforge.core.transitions.actions.queues import configure_queue
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.statistics.history import Rate
 from leaseforge.store.call import Pipeline
 from leaseforge_control.incidents.monitor import IncidentMonitor

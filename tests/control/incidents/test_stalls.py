@@ -7,9 +7,10 @@ import pytest
 
 from leaseforge import Schedule
 from leaseforge.core.queries.queues import list_queues
-from leaseforge.core.transitions.job_actions import cancel_job, restart_job
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
-from leaseforge.core.transitions.worker import Outcome, renew_call
+from leaseforge.core.transitions.actions.jobs import cancel_job, restart_job
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue
+from leaseforge.core.transitions.claim.leases import renew_call
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.leases.running import list_running, read_running_jobs
 from leaseforge.features.leases.stalls import find_stalls

@@ -6,9 +6,9 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec import structs
 
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.workers.model import ReportedJob, WorkerState
 from leaseforge.features.workers.registration import register_worker
 from leaseforge_control.incidents.store import list_open

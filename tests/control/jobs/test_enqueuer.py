@@ -12,10 +12,11 @@ import pytest
 
 from leaseforge.client.enqueue_batcher import EnqueueBatcher
 from leaseforge.core.queries.jobs import get_job, list_jobs
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.errors import IdempotencyConflict, ScriptFault, StoreFull, StoreUnavailable
-from leaseforge.model.jobs import JobState, NewJob
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.keys import queue_key
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.call import Call

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.errors import JobNotFound, StoreUnavailable
 from leaseforge.model.validation import new_job
 from leaseforge.observability.heartbeats import LoopHeartbeats

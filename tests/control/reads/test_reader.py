@@ -6,10 +6,10 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.steps import decide_step
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.steps.calls import decide_step
 from leaseforge.features.journal.history import HistoryPage
 from leaseforge.features.schedules.actions import get_schedule, save_schedule
 from leaseforge.model.errors import JobNotFound

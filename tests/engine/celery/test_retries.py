@@ -10,7 +10,7 @@ from leaseforge import Steps
 from leaseforge.celery import signals
 from leaseforge.celery.exceptions import MaxRetriesExceededError, SoftTimeLimitExceeded
 from leaseforge.celery.unsupported import NotSupported
-from leaseforge.core.transitions.job_actions import promote_job
+from leaseforge.core.transitions.actions.jobs import promote_job
 from leaseforge.testing import run_task
 from leaseforge_worker.jobs.outcomes import failure_from
 from tests.engine.celery.support import run_jobs

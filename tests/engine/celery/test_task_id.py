@@ -6,7 +6,7 @@ import pytest
 
 from leaseforge.celery import signals
 from leaseforge.celery.exceptions import NotSupported
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from tests.engine.celery.support import run_jobs
 from tests.faults.audit import audit
 

@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from leaseforge import AsyncClient, BadInput, Client, IdempotencyConflict, NewJob, Schedule, named_job, task
-from leaseforge.core.queries import task_catalog
-from leaseforge.core.queries.task_catalog import read_catalog
+from leaseforge.core.catalog import task_catalog
+from leaseforge.core.catalog.task_catalog import read_catalog
 from leaseforge.model.task_options import TaskCatalog
 from tests.support import eventually_sync
 from tests.support.published_tasks import disable_catalog_caches, publish

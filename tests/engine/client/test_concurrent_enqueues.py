@@ -5,7 +5,7 @@ from dataclasses import replace
 from unittest.mock import patch
 
 from leaseforge import AsyncClient, JobRef, named_job
-from leaseforge.core.transitions.enqueue import store_jobs
+from leaseforge.core.transitions.enqueue.calls import store_jobs
 from leaseforge.model.errors import BadInput, IdempotencyConflict
 from tests.support.live_queue import LiveQueue
 

@@ -3,14 +3,14 @@
 import pytest
 
 from leaseforge import BadInput, JobNotFound, PayloadTooLarge, task
-from leaseforge.core.queries.search_fields import publish_search_fields
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.catalog.search_fields import publish_search_fields
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model.limits import MAX_PAYLOAD_BYTES
 from leaseforge.model.retry_policy import Retry, revision_of
 from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
-from tests.engine.core.transitions.test_order import ORDERED, run_all
+from tests.engine.core.transitions.claim.test_order import ORDERED, run_all
 from tests.support.audit import audit_all
 from tests.support.published_tasks import disable_catalog_caches, publish
 from tests.support.steps import finish_part, save, start, steps_of, suspend

@@ -14,7 +14,7 @@ from leaseforge import AsyncClient, Client, JobNotFound, JobRef
 from leaseforge.client.operations import Operations
 from leaseforge.client.results import wait_for_end
 from leaseforge.core.queries.watch import watch_call
-from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.model.keys import waiter_channel
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_cli.commands.acl import user_rules

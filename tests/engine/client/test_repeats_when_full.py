@@ -19,10 +19,10 @@ from leaseforge import (
     named_job,
 )
 from leaseforge.client import acknowledged
-from leaseforge.core.transitions import enqueue
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.journal_setting import enable_journal, wait_for_postgres
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.journal_setting import enable_journal, wait_for_postgres
+from leaseforge.core.transitions.enqueue import calls as enqueue
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.model import limits
 from tests.engine.test_memory_full import full_server  # noqa: F401
 from tests.engine.test_memory_short import queue  # noqa: F401

@@ -20,7 +20,8 @@ from leaseforge import (
     task,
 )
 from leaseforge.client.results import JobPoller, wait_for_end
-from leaseforge.core.transitions.worker import Outcome, progress_call
+from leaseforge.core.transitions.claim.leases import progress_call
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.store.call import Watch
 from tests.engine.client.conftest import Either
 from tests.support import eventually

@@ -7,7 +7,8 @@ import pytest
 
 from leaseforge import AsyncClient, Client
 from leaseforge.core.queries.queues import QueueInfo
-from leaseforge.model.jobs import Job, JobRef
+from leaseforge.model.job_request import JobRef
+from leaseforge.model.jobs import Job
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
 

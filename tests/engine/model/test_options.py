@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from leaseforge import BadInput, JobOptions, NewJob, TaskError, named_job, task
-from leaseforge.model.jobs import Options
+from leaseforge.model.job_request import AttemptLimits
 from leaseforge.model.options import OPTIONS, REQUEST_OPTIONS
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest, NewTask
 from leaseforge_api.jobs.requests import JobRequest
@@ -139,7 +139,9 @@ def test_contracts_have_the_options_of_the_table():
     in_grpc = in_requests | {"task_type", "payload", "idempotency_key", "traceparent"}
     not_exported = {"delay_seconds", "debounce_seconds", "debounce_for_seconds", "expires_seconds", "durability"}
 
-    assert {option.field for option in OPTIONS.values()} <= {each.name for each in (*fields(NewJob), *fields(Options))}
+    assert {option.field for option in OPTIONS.values()} <= {
+        each.name for each in (*fields(NewJob), *fields(AttemptLimits))
+    }
     assert JobOptions.__annotations__.keys() == OPTIONS.keys() - {"expires_at", "on_failure"}
     assert set(JobRequest.__struct_fields__) == in_requests | {"type", "payload"}
     assert set(NewTask.DESCRIPTOR.fields_by_name) == in_grpc

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from leaseforge import BadInput, Context, Continue, PermanentFailure, Retry, task
-from leaseforge.model.jobs import Options
+from leaseforge.model.job_request import AttemptLimits
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.testing import run_task
 
@@ -14,18 +14,18 @@ from leaseforge.testing import run_task
 @pytest.mark.parametrize(
     ("options", "failures", "shortest_ms", "longest_ms"),
     [
-        (Options(), 1, 2_501, 5_000),
-        (Options(), 3, 10_001, 20_000),
-        (Options(), 10_000, 300_001, 600_000),
-        (Options(backoff_base_ms=0), 5, 0, 0),
-        (Options(backoff_base_ms=5), 1, 3, 5),
-        (Options(backoff_cap_ms=500), 1, 251, 500),
-        (Options(backoff_base_ms=700, backoff_cap_ms=700), 9, 700, 700),
-        (Options(backoff_base_ms=3_600_000), 2, 3_600_000, 3_600_000),
+        (AttemptLimits(), 1, 2_501, 5_000),
+        (AttemptLimits(), 3, 10_001, 20_000),
+        (AttemptLimits(), 10_000, 300_001, 600_000),
+        (AttemptLimits(backoff_base_ms=0), 5, 0, 0),
+        (AttemptLimits(backoff_base_ms=5), 1, 3, 5),
+        (AttemptLimits(backoff_cap_ms=500), 1, 251, 500),
+        (AttemptLimits(backoff_base_ms=700, backoff_cap_ms=700), 9, 700, 700),
+        (AttemptLimits(backoff_base_ms=3_600_000), 2, 3_600_000, 3_600_000),
     ],
 )
 def test_delay_doubles_up_to_the_cap_with_jitter_of_up_to_half(
-    options: Options, failures: int, shortest_ms: int, longest_ms: int
+    options: AttemptLimits, failures: int, shortest_ms: int, longest_ms: int
 ) -> None:
     policy = RetryPolicy().with_options(options)
 

@@ -9,7 +9,7 @@ import pytest
 
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, PayloadTooLarge
-from leaseforge.model.jobs import NewJob, Options
+from leaseforge.model.job_request import AttemptLimits, NewJob
 from leaseforge.model.names import is_job_id
 from leaseforge.model.validation import BYTES, JSON, check_job, new_job, plain_job
 from tests.engine.model.test_options import UNSEEN, WRITTEN
@@ -52,7 +52,7 @@ def test_a_job_gets_an_id_of_its_own() -> None:
 
     assert first.id != second.id
     assert uuid.UUID(first.id).version == 4
-    assert (first.queue, first.priority, first.options) == ("default", 0, Options())
+    assert (first.queue, first.priority, first.options) == ("default", 0, AttemptLimits())
 
 
 @pytest.mark.parametrize("name", ["😀" * 32, *WRITTEN], ids=of_kind)
@@ -116,7 +116,7 @@ def test_a_payload_over_the_limit_is_refused_with_its_size(payload: Any) -> None
     [
         ("payload", "text"),
         ("tags", "a"),
-        ("options", Options(backoff_base_ms="soon")),  # type: ignore[arg-type]  # what a careless caller does
+        ("options", AttemptLimits(backoff_base_ms="soon")),  # type: ignore[arg-type]  # what a careless caller does
         ("traceparent", "x"),
         ("id", "x"),
     ],
@@ -135,11 +135,16 @@ def test_a_job_id_is_a_lower_case_uuid(text: object) -> None:
 
 
 def test_options_are_stored_compactly_and_read_back() -> None:
-    options = Options(3, 5000, 10, 20)
+    options = AttemptLimits(3, 5000, 10, 20)
 
-    assert Options.decode(options.encode()) == options
-    assert Options().encode() == ""
-    assert Options.decode(None) == Options.decode(b"\xff") == Options.decode('{"m":"x"}') == Options()
+    assert AttemptLimits.decode(options.encode()) == options
+    assert AttemptLimits().encode() == ""
+    assert (
+        AttemptLimits.decode(None)
+        == AttemptLimits.decode(b"\xff")
+        == AttemptLimits.decode('{"m":"x"}')
+        == AttemptLimits()
+    )
 
 
 def test_generated_ids_are_distinct_uuids_of_version_4() -> None:

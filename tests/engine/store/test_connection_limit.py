@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from leaseforge import task
-from leaseforge.core.transitions.worker import check_idle_call
+from leaseforge.core.transitions.sweep.calls import check_idle_call
 from leaseforge.model.validation import new_job
 from leaseforge.store import connection_limit
 from leaseforge.store.async_store import connect

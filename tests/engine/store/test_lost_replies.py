@@ -6,29 +6,24 @@ import pytest
 
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.queues import get_queue, list_queue_names
-from leaseforge.core.transitions.batch_reports import report_batches
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs, preview_enqueue, read_receipts
-from leaseforge.core.transitions.job_actions import delete_job, retry_job
-from leaseforge.core.transitions.mark_error_known import mark_error_known
-from leaseforge.core.transitions.queue_actions import pause_queue, purge_queue, resume_queue
-from leaseforge.core.transitions.trimming import NOTHING_DROPPED, take_dropped_call
-from leaseforge.core.transitions.worker import (
-    Outcome,
-    Settlement,
-    check_idle_call,
-    exchange_call,
-    put_wake_token_call,
-    renew_call,
-    sweep_call,
-    withdraw_claim_call,
-)
+from leaseforge.core.transitions.actions.jobs import delete_job, retry_job
+from leaseforge.core.transitions.actions.mark_error_known import mark_error_known
+from leaseforge.core.transitions.actions.queues import pause_queue, purge_queue, resume_queue
+from leaseforge.core.transitions.claim.exchange import exchange_call, put_wake_token_call, withdraw_claim_call
+from leaseforge.core.transitions.claim.leases import renew_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs, preview_enqueue, read_receipts
+from leaseforge.core.transitions.outbox.batch_reports import report_batches
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.core.transitions.sweep.calls import check_idle_call, sweep_call
+from leaseforge.core.transitions.sweep.trimming import NOTHING_DROPPED, take_dropped_call
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.schedules import actions as schedules
 from leaseforge.features.workers.queries import list_workers
 from leaseforge.features.workers.registration import deregister_worker, register_worker
-from leaseforge.model.jobs import JobState, Members, ResultCode
+from leaseforge.model.jobs import Members
 from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge.model.schedule import Schedule
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import take_wake_tokens_call
 from leaseforge.store.server_check import layout_call

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from leaseforge import AsyncClient, Client
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.errors import StoreReadOnly, StoreUnavailable
 from leaseforge.model.validation import new_job
 from leaseforge.store import base_store, kept_connection, subscriptions

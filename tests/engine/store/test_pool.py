@@ -13,9 +13,9 @@ import redis
 
 from leaseforge.core.queries.jobs import get_job, job_call
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
 from leaseforge.model import limits
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import connect_sync

@@ -4,7 +4,7 @@ import pytest
 import redis
 
 from leaseforge.common.redis_url import parse_redis_url
-from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
 from leaseforge.model.errors import BadInput
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import SyncStore, connect_sync

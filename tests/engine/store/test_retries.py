@@ -12,8 +12,8 @@ import redis
 
 from leaseforge.core.queries.jobs import job_call
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.errors import (
     ReplicasUnavailable,
     ScriptFault,
@@ -24,7 +24,7 @@ from leaseforge.model.errors import (
     StoreUnavailable,
     WrongKeyType,
 )
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Plan
 from leaseforge.store.retry import is_retryable, to_store_error

@@ -5,9 +5,9 @@ import threading
 import pytest
 
 from leaseforge.core.queries.jobs import job_call
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
 from leaseforge.model.validation import new_job
 from tests.engine.store.any_store import AnyStore
 from tests.support.live_queue import LEASE_MS, LiveQueue

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect

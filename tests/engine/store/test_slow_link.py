@@ -12,7 +12,7 @@ import pytest
 from leaseforge.client.plans import store_timeouts
 from leaseforge.common.redis_url import parse_redis_url
 from leaseforge.core.queries.jobs import job_call
-from leaseforge.core.transitions.enqueue import enqueue_call, enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_call, enqueue_job
 from leaseforge.model.errors import ReplicasUnavailable, StoreUnavailable
 from leaseforge.model.validation import new_job
 from leaseforge.store import connections, timeouts

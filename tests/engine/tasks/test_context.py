@@ -10,7 +10,7 @@ import pytest
 from leaseforge import JobOptions, NewJob, named_job, task
 from leaseforge.model import limits
 from leaseforge.model.errors import AttemptEnded, BadInput, PayloadTooLarge, TooManyFollowUps
-from leaseforge.model.jobs import Options, Parent
+from leaseforge.model.job_request import AttemptLimits, Parent
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.context import Context
 from leaseforge_worker.jobs import attempt_end, outcomes
@@ -64,7 +64,7 @@ def test_a_follow_up_by_task_goes_to_the_queue_of_the_task() -> None:
 
 
 def test_the_view_of_a_job_has_the_values_of_its_claim() -> None:
-    options = Options(max_attempts=4)
+    options = AttemptLimits(max_attempts=4)
     ctx, _ = attempt(queue="mail", priority=3, tags=("a",), attempt=5, failures=2, options=options, traceparent=TRACE)
 
     job = ctx.job

@@ -10,7 +10,7 @@ import pytest
 
 from leaseforge import task
 from leaseforge.celery import Celery
-from leaseforge.core.queries.task_catalog import Publication
+from leaseforge.core.catalog.task_catalog import Publication
 from leaseforge.model.payload_shape import read_shape
 from leaseforge.model.task_options import TaskCatalog, TaskOptions, TaskVersion, VersionState
 from leaseforge.tasks.newer_versions import find_changed_tasks

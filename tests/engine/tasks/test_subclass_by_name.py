@@ -7,7 +7,7 @@ import pytest
 from pydantic import BaseModel, Field
 
 from leaseforge import Client, Context, Continue, Worker, named_job, task
-from tests.engine.tasks.test_values import DAY, ID, REFUSED, Box, Customer, Fraud, Review, Supplier, by_name
+from tests.engine.values.test_values import DAY, ID, REFUSED, Box, Customer, Fraud, Review, Supplier, by_name
 
 
 @dataclass(frozen=True)

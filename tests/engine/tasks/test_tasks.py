@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from leaseforge.model.jobs import Options
+from leaseforge.model.job_request import AttemptLimits
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.context import Context
 from leaseforge.tasks.decorator import task
@@ -35,7 +35,7 @@ def test_a_bare_decorator_takes_the_functions_name() -> None:
     assert send_email.name == "send_email"
     assert send_email.is_async
     assert send_email.takes_payload
-    assert send_email.options == Options()
+    assert send_email.options == AttemptLimits()
     assert send_email.__doc__ == "Sends one mail."
 
 
@@ -51,7 +51,7 @@ def test_options_are_kept_in_milliseconds() -> None:
     @task(name="t", max_attempts=5, timeout=1.5, retry_delay=0.25, max_retry_delay=10)
     def handler(ctx: Context) -> None: ...
 
-    assert handler.options == Options(max_attempts=5, timeout_ms=1500, backoff_base_ms=250, backoff_cap_ms=10_000)
+    assert handler.options == AttemptLimits(max_attempts=5, timeout_ms=1500, backoff_base_ms=250, backoff_cap_ms=10_000)
     assert not handler.is_async
     assert not handler.takes_payload
 
@@ -230,7 +230,9 @@ def test_a_bad_payloads_message_says_where_but_not_what() -> None:
 def test_a_jobs_own_options_win_over_its_tasks_and_those_over_the_defaults() -> None:
     defaults = RetryPolicy()
 
-    policy = defaults.with_options(Options(max_attempts=5, timeout_ms=900)).with_options(Options(max_attempts=0))
+    policy = defaults.with_options(AttemptLimits(max_attempts=5, timeout_ms=900)).with_options(
+        AttemptLimits(max_attempts=0)
+    )
 
     assert policy == RetryPolicy(max_attempts=0, timeout_ms=900)
     assert defaults == RetryPolicy(10, None, 5_000, 600_000)

@@ -14,11 +14,11 @@ import leaseforge
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.sqlalchemy import relay_from
+from leaseforge.sqlalchemy.table import ConnectionTable, PoolTable, relay
 from leaseforge.transactions import relays
 from leaseforge.transactions.pending_jobs import prepare_job
 from leaseforge.transactions.rows import encode_rows
 from leaseforge.transactions.sender import Sender, Target
-from leaseforge.transactions.sqlalchemy_table import ConnectionTable, PoolTable, relay
 from leaseforge_worker.loops import pending_jobs_relay
 from leaseforge_worker.monitoring.metrics import Exposition, Gauges, WorkerMetrics
 from tests.support import eventually

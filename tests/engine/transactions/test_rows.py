@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta, timezone
 import msgspec
 import pytest
 
-from leaseforge.core.transitions.enqueue import pack_job
-from leaseforge.model.job_request import Durability, NewJob, Options, Parent
+from leaseforge.core.transitions.enqueue.calls import pack_job
+from leaseforge.model.job_request import AttemptLimits, Durability, NewJob, Parent
 from leaseforge.transactions.dialects import POSTGRES
 from leaseforge.transactions.rows import Row, decode_job, encode_rows
 
@@ -30,7 +30,7 @@ STORED = [
 
 
 def to_fields(values):
-    types = {"options": lambda value: Options(**value), "parent": lambda value: Parent(**value)}
+    types = {"options": lambda value: AttemptLimits(**value), "parent": lambda value: Parent(**value)}
     types |= {"durability": Durability, "as_sent": to_fields}
     return {name: types[name](value) if name in types else value for name, value in values.items()}
 

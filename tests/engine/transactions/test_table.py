@@ -14,9 +14,9 @@ from sqlalchemy.util import greenlet_spawn
 
 import leaseforge
 from leaseforge.sqlalchemy import create_jobs_table, enqueue_on_commit
-from leaseforge.transactions.sqlalchemy_table import ConnectionTable
+from leaseforge.sqlalchemy.table import ConnectionTable
 from tests.engine.features.journal.postgres import PASSWORD
-from tests.engine.test_sqlalchemy import charge, enqueued, stored
+from tests.engine.frameworks.test_sqlalchemy import charge, enqueued, stored
 from tests.support.mariadb import MariaDB
 from tests.support.programs import find_program
 

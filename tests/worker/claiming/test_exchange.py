@@ -8,10 +8,12 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.worker import Outcome, Settlement, SweepResult, sweep_call
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.core.transitions.sweep.calls import SweepResult, sweep_call
 from leaseforge.model.errors import ScriptFault, StoreUnavailable
-from leaseforge.model.jobs import JobState, NewJob, ResultCode
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.retry_policy import Retry, revision_of
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call
 from leaseforge_worker.claiming import loop as loop_module

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.worker import SweepResult
+from leaseforge.core.transitions.sweep.calls import SweepResult
 from leaseforge.features.workers.model import Registered, WorkerState
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.lookout import Lookout

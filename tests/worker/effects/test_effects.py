@@ -13,8 +13,9 @@ from datetime import UTC, datetime
 import pytest
 
 from leaseforge import AsyncClient, JobNotFound, JobState, UniqueKeyTaken
-from leaseforge.core.transitions import children, follow_ups, messages
-from leaseforge.core.transitions.job_actions import restart_job
+from leaseforge.core.transitions.actions.jobs import restart_job
+from leaseforge.core.transitions.outbox import follow_ups, messages
+from leaseforge.core.transitions.steps import children
 from leaseforge.store.scripts import SCRIPTS
 from leaseforge_worker.loops import follow_up_forwarder, sweeper
 from tests.support.audit import audit_all

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from leaseforge import App
-from leaseforge.core.transitions.worker import Outcome
-from leaseforge.model.jobs import Options
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.model.job_request import AttemptLimits
 from leaseforge.model.limits import MAX_RESULT_BYTES
 from leaseforge.tasks.decorator import task
 from leaseforge.tasks.definition import AnyTask
@@ -300,7 +300,7 @@ async def test_one_that_does_not_listen_shows_its_stack_and_is_interrupted_or_ki
 ) -> None:
     runner = running(tasks.deaf, tasks.misses_a_signal, tasks.holds_the_interpreter)
     must_be_killed = name == "holds_the_interpreter"
-    job = runner.start(name, quoted(tmp_path / "began"), options=Options(timeout_ms=60_000))
+    job = runner.start(name, quoted(tmp_path / "began"), options=AttemptLimits(timeout_ms=60_000))
     [pid] = await noted(tmp_path / "began")
     await eventually(lambda: job.started_at > 0)
 
@@ -351,7 +351,7 @@ async def test_jobs_wake_only_the_main_thread_of_their_child(shared: Runner) -> 
 
 async def test_a_job_whose_child_is_still_starting_has_not_begun(running: Run, tmp_path: Path) -> None:
     runner = running(tasks.waits, tasks.who)
-    job = runner.start("waits", quoted(tmp_path / "began"), options=Options(timeout_ms=10))
+    job = runner.start("waits", quoted(tmp_path / "began"), options=AttemptLimits(timeout_ms=10))
     runner.clock.now += 3600
 
     assert job.started_at == 0

@@ -13,9 +13,10 @@ import pytest
 
 from leaseforge import Worker
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.model.jobs import Enqueued, JobState
+from leaseforge.core.transitions.actions.jobs import cancel_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.model.job_request import Enqueued
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge.store.sync_store import SyncStore

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge.core.transitions.follow_ups import ForwardResult, OutboxEntry, forward_follow_ups
+from leaseforge.core.transitions.outbox.follow_ups import ForwardResult, OutboxEntry, forward_follow_ups
 from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from leaseforge.model.limits import CHUNK
 from leaseforge.store.call import Plan

@@ -11,7 +11,7 @@ import structlog
 from structlog.testing import capture_logs
 
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.loops.lease_renewal import LeaseRenewer

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.model.errors import ScriptFault, StoreUnavailable
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.store.call import Call
 from leaseforge_worker.jobs.buffers import ProgressBuffer, ProgressUpdate
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs

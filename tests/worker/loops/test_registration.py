@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from leaseforge import task
-from leaseforge.core.queries.search_fields import list_search_fields
-from leaseforge.core.queries.task_catalog import read_recent_catalog
+from leaseforge.core.catalog.search_fields import list_search_fields
+from leaseforge.core.catalog.task_catalog import read_recent_catalog
 from leaseforge.features.workers.model import Registered, WorkerState
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.tasks.registry import Registry

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge.core.transitions.worker import SweepResult
+from leaseforge.core.transitions.sweep.calls import SweepResult
 from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from leaseforge_worker.loops.sweeper import QueueSweeper
 from leaseforge_worker.monitoring.monitor import Monitor

@@ -13,11 +13,12 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.features.workers.model import WorkerInfo
 from leaseforge.features.workers.queries import list_workers
 from leaseforge.features.workers.registration import command_worker
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.worker import Outcome
-from leaseforge.model.jobs import Options
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.model.job_request import AttemptLimits
 from leaseforge.model.limits import MAX_RESULT_BYTES
 from leaseforge.tasks.context import Context
 from leaseforge.tasks.decorator import task
@@ -205,7 +205,7 @@ async def test_the_jobs_options_win_over_the_tasks_and_those_over_the_products(r
     runner = running(as_task("async def", handler, max_attempts=5, **fixed))
 
     by_task = await runner.settlement("t")
-    by_job = await runner.settlement("t", options=Options(max_attempts=0, backoff_base_ms=20, backoff_cap_ms=20))
+    by_job = await runner.settlement("t", options=AttemptLimits(max_attempts=0, backoff_base_ms=20, backoff_cap_ms=20))
 
     assert (by_task.max_attempts, by_task.delay_ms) == (5, 7_000)
     assert (by_job.max_attempts, by_job.delay_ms) == (0, 20)
@@ -215,7 +215,7 @@ async def test_completion_carries_keep_result_of_the_job_or_else_the_task(runnin
     runner = running(as_task("async def", lambda ctx, payload: None, keep_result=60))
 
     by_task = await runner.settlement("t")
-    by_job = await runner.settlement("t", options=Options(keep_result_ms=5_000))
+    by_job = await runner.settlement("t", options=AttemptLimits(keep_result_ms=5_000))
 
     assert (by_task.keep_result_ms, by_job.keep_result_ms) == (60_000, 5_000)
 

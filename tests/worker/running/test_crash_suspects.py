@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from leaseforge import task
-from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.actions.jobs import cancel_job
 from leaseforge.model.limits import MAX_RECOVERIES
 from leaseforge.store.async_store import Store
 from leaseforge_worker.running import crash_suspects

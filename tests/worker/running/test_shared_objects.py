@@ -18,7 +18,7 @@ import pytest
 import redis
 
 from leaseforge.common.sockets import format_address
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.observability.health_server import HealthServer
 from leaseforge.tasks.decorator import task
 from tests.support.secure_redis import plain_url

@@ -9,8 +9,8 @@ from collections.abc import Callable
 
 import pytest
 
-from leaseforge.core.transitions.worker import Outcome
-from leaseforge.model.jobs import Options
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.model.job_request import AttemptLimits
 from leaseforge.model.retry_policy import Retry
 from leaseforge.tasks.context import Context, Interrupted
 from leaseforge.tasks.decorator import task
@@ -61,7 +61,7 @@ async def test_the_jobs_own_timeout_wins(running: Callable[..., Runner]) -> None
         await asyncio.Event().wait()
 
     runner = running(forever)
-    job = runner.start("forever", options=Options(timeout_ms=10))
+    job = runner.start("forever", options=AttemptLimits(timeout_ms=10))
     runner.clock.now += 0.01
 
     settlement = await runner.end(job)

@@ -13,7 +13,7 @@ from queue import SimpleQueue
 import structlog
 
 from leaseforge.common.redaction import redact_and_cut
-from leaseforge.core.transitions.worker import Settlement
+from leaseforge.core.transitions.settle.settlements import Settlement
 from leaseforge.model.carried import read_context, set_values
 from leaseforge.model.claim import Claim
 from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES

@@ -5,8 +5,8 @@ import sys
 import textwrap
 from pathlib import Path
 
-from leaseforge.core.transitions.worker import Outcome, Settlement
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.model.states import JobState
 from leaseforge.observability import dev_format
 from leaseforge.observability.logging import level_of, write_line
 from leaseforge.tasks.registry import Registry

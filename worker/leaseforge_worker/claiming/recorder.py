@@ -7,12 +7,14 @@ from typing import Any
 import structlog
 
 from leaseforge.common.redaction import redact_and_cut
-from leaseforge.core.transitions.worker import ExchangeResult, Outcome, PoisonJob, Settlement
-from leaseforge.model.decoding import TracedTransition
-from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.core.transitions.claim.exchange import ExchangeResult
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.core.transitions.sweep.calls import PoisonJob
+from leaseforge.django.connections import with_connections
 from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_RECOVERIES, MAX_TRACEBACK_BYTES
+from leaseforge.model.records import TracedTransition
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.observability import log_events
-from leaseforge.tasks.django_connections import with_connections
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.dead_jobs import DeadJobReporter
 from leaseforge_worker.claiming.job_lines import JobLines

@@ -4,7 +4,7 @@ import importlib
 import sys
 from collections.abc import Sequence
 
-from leaseforge.model.jobs import Options
+from leaseforge.model.job_request import AttemptLimits
 from leaseforge.tasks.app import App
 from leaseforge.tasks.definition import AnyTask, FunctionTask, Task
 from leaseforge.tasks.errors import TaskError
@@ -72,4 +72,4 @@ def _import_task(reference: TaskReference) -> AnyTask:
         return task
     if not callable(task):
         raise TaskError(f"{reference.task} is not a task in the child process")
-    return (Task if reference.takes_context else FunctionTask)(task, name=reference.name, options=Options())
+    return (Task if reference.takes_context else FunctionTask)(task, name=reference.name, options=AttemptLimits())

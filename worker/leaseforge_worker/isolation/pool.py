@@ -11,11 +11,11 @@ import structlog
 
 from leaseforge.observability import log_events
 from leaseforge.observability.logging import configured_logging
+from leaseforge.steps.requests import Deliver, StepRequest
 from leaseforge.tasks.current import first_calls
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.isolation import Isolation
 from leaseforge.tasks.registry import Registry
-from leaseforge.tasks.step_requests import Deliver, StepRequest
 from leaseforge_worker.isolation.process import NOT_STARTED, Crashed, End, NotStarted, TaskProcess, what_killed
 from leaseforge_worker.isolation.protocol import (
     Begin,

@@ -5,7 +5,7 @@ from collections import deque
 from dataclasses import dataclass, field
 
 from leaseforge.model.errors import AttemptEnded, TooManyFollowUps
-from leaseforge.model.jobs import NewJob
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.limits import MAX_FOLLOW_UP_BYTES, MAX_FOLLOW_UPS, MAX_LOG_LINES
 
 

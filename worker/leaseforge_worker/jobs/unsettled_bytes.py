@@ -3,7 +3,7 @@
 import sys
 from collections import Counter
 
-from leaseforge.core.transitions.worker import Settlement
+from leaseforge.core.transitions.settle.settlements import Settlement
 from leaseforge_worker.jobs.job import ClaimedJob
 
 MAX_BYTES = 32 * 1024 * 1024

@@ -7,10 +7,10 @@ from collections.abc import Callable
 import structlog
 
 from leaseforge.common.retry_delays import RetryDelays
-from leaseforge.core.transitions.worker import HELD_GIL, LEASE_LOST, explain_loss, renew_call
+from leaseforge.core.transitions.claim.leases import HELD_GIL, LEASE_LOST, explain_loss, renew_call
 from leaseforge.model.errors import StoreError
-from leaseforge.model.jobs import ResultCode
 from leaseforge.model.limits import CHUNK
+from leaseforge.model.states import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs

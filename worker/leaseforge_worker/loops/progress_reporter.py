@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterable
 
 import structlog
 
-from leaseforge.core.transitions.worker import log_call, progress_call
+from leaseforge.core.transitions.claim.leases import log_call, progress_call
 from leaseforge.model.errors import ScriptFault, StoreError
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call

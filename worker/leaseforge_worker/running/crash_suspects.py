@@ -4,7 +4,7 @@ import asyncio
 import random
 from contextlib import suppress
 
-from leaseforge.core.transitions.worker import confirm_start_call
+from leaseforge.core.transitions.claim.leases import confirm_start_call
 from leaseforge.model.errors import StoreError
 from leaseforge.model.limits import MAX_RECOVERIES
 from leaseforge.store.async_store import Store

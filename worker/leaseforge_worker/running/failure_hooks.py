@@ -3,7 +3,7 @@
 from leaseforge.core.queries.jobs import job_call
 from leaseforge.model.errors import StoreError
 from leaseforge.model.failure_hook import read_failure
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_worker.jobs import outcomes
 from leaseforge_worker.jobs.job import ClaimedJob, Stop

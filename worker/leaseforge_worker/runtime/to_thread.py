@@ -7,7 +7,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import ContextVar, copy_context
 from typing import Any
 
-from leaseforge.tasks.django_connections import with_connections
+from leaseforge.django.connections import with_connections
 from leaseforge_worker.jobs.job import ClaimedJob
 
 running_job: ContextVar[ClaimedJob | None] = ContextVar("running_job", default=None)

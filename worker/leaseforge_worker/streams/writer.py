@@ -11,8 +11,8 @@ from leaseforge.common.retry_delays import RetryDelays
 from leaseforge.features.streams.buffer import StreamBuffer
 from leaseforge.features.streams.calls import Batch, write_stream_call
 from leaseforge.model.errors import ScriptFault, StoreError
-from leaseforge.model.jobs import ResultCode
 from leaseforge.model.limits import CHUNK
+from leaseforge.model.states import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge_worker.jobs.job import ClaimedJob

@@ -7,13 +7,13 @@ from typing import Any
 from leaseforge.client.acknowledged import AcknowledgedJobs
 from leaseforge.client.methods import operation
 from leaseforge.client.plans import id_and_queue, job_ref
+from leaseforge.common.times import Seconds
 from leaseforge.core.queries.jobs import get_job_summary
-from leaseforge.core.transitions.enqueue import enqueue_checked_jobs
-from leaseforge.core.transitions.inheritance import inherit_options
+from leaseforge.core.transitions.enqueue.calls import enqueue_checked_jobs
+from leaseforge.core.transitions.enqueue.inheritance import inherit_options
 from leaseforge.features.batches import producer
 from leaseforge.model.errors import BadInput, BatchOver, FieldProblem, JobNotFound
-from leaseforge.model.job_request import JobOrId
-from leaseforge.model.jobs import JobRef, NewJob, Seconds, to_ms
+from leaseforge.model.job_request import JobOrId, JobRef, NewJob, to_ms
 from leaseforge.store.call import Plan
 from leaseforge.transactions.pending_jobs import check_order
 

@@ -9,10 +9,10 @@ from functools import partial
 from leaseforge.client.methods import operation
 from leaseforge.client.plans import check_timeout
 from leaseforge.client.results import FIRST_PAUSE_S, LONGEST_PAUSE_S, retry_until
+from leaseforge.common.times import Seconds
 from leaseforge.features.bulk import actions
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.jobs import Seconds
 from leaseforge.model.query import parse_query
 from leaseforge.store.call import Pause, Plan
 

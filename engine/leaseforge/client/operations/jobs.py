@@ -6,20 +6,23 @@ from functools import partial
 
 from leaseforge.client.methods import operation
 from leaseforge.client.plans import id_and_queue, or_random
+from leaseforge.common.times import Seconds
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.jobs import get_job, get_job_log, get_job_summary
 from leaseforge.core.queries.moves import follow_job
 from leaseforge.core.queries.steps import list_steps
-from leaseforge.core.transitions import job_actions
-from leaseforge.core.transitions import steps as step_actions
-from leaseforge.core.transitions.edit import edit_job
-from leaseforge.core.transitions.mark_error_known import mark_error_known
+from leaseforge.core.transitions.actions import jobs as job_actions
+from leaseforge.core.transitions.actions.edit import edit_job
+from leaseforge.core.transitions.actions.mark_error_known import mark_error_known
+from leaseforge.core.transitions.steps import calls as step_actions
 from leaseforge.features.search.counts import JobCounts, count_jobs
 from leaseforge.features.search.family import Family, get_family
+from leaseforge.model.error_group import ErrorGroup
 from leaseforge.model.errors import BadInput, FieldProblem, InvalidTransition
-from leaseforge.model.job_request import JobOrId
-from leaseforge.model.jobs import ErrorGroup, Job, JobRef, LogLine, ResultCode, Seconds
+from leaseforge.model.job_request import JobOrId, JobRef
+from leaseforge.model.jobs import Job, LogLine
 from leaseforge.model.query import parse_query
+from leaseforge.model.states import ResultCode
 from leaseforge.model.steps import MAX_STEPS, Step, encode_signal
 from leaseforge.model.validation import encode_payload
 from leaseforge.store.call import Plan

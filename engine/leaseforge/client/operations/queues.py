@@ -7,11 +7,13 @@ from leaseforge.client.methods import operation
 from leaseforge.client.plans import LimitChanges, or_random
 from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.core.queries.queues import QueueInfo, get_queue, list_queues
-from leaseforge.core.transitions import job_actions, queue_actions
+from leaseforge.core.transitions.actions import jobs as job_actions
+from leaseforge.core.transitions.actions import queues as queue_actions
 from leaseforge.features.search.composition import Composition, get_composition
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.jobs import JobState, to_ms
+from leaseforge.model.job_request import to_ms
 from leaseforge.model.queue_limits import LIMIT_BOUNDS
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import check_action_id
 from leaseforge.store.call import Plan
 from leaseforge.tasks.current import current_context

@@ -6,7 +6,7 @@ from typing import Any
 from leaseforge.client.methods import operation
 from leaseforge.features.schedules import actions as schedules
 from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
-from leaseforge.model.jobs import NewJob
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.schedule import Schedule
 from leaseforge.store.call import Plan
 

@@ -5,13 +5,14 @@ from datetime import timedelta
 from functools import lru_cache
 from typing import Any
 
+from leaseforge.common.times import Seconds
 from leaseforge.core.queries.jobs import Page, check_page
 from leaseforge.core.queries.queues import list_queue_names, read_each
 from leaseforge.model import limits
-from leaseforge.model.decoding import datetime_or_epoch
+from leaseforge.model.error_group import ErrorGroup
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.jobs import ErrorGroup, Seconds
 from leaseforge.model.names import check_queue_name
+from leaseforge.model.records import datetime_or_epoch
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 _HOURS = 48

@@ -8,11 +8,12 @@ from typing import Any, Literal
 
 from leaseforge.core.queries.find_queues import find_queues_with
 from leaseforge.model import limits
-from leaseforge.model.decoding import read_fields, read_job, read_log_line
 from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
-from leaseforge.model.jobs import Job, JobState, LogLine
+from leaseforge.model.jobs import Job, LogLine
 from leaseforge.model.keys import queue_key
 from leaseforge.model.names import check_queue_name, is_job_id
+from leaseforge.model.records import read_fields, read_job, read_log_line
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 WHOLE_JOBS_AT_ONCE = 8

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from leaseforge.model.decoding import int_or_zero
 from leaseforge.model.keys import SYSTEM
+from leaseforge.model.records import int_or_zero
 from leaseforge.store.call import Call, Plan, fixed_key, read_key_call, script_call
 
 

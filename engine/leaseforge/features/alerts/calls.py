@@ -1,7 +1,7 @@
 """Calls of the alert scripts. They do not look into the rules."""
 
-from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import SYSTEM
+from leaseforge.model.states import ResultCode
 from leaseforge.store.call import Call, fixed_key, read_key_call, read_result_code, script_call
 
 MAX_RULES = 30

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from leaseforge.core.queries.jobs import Page, check_page
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.job_actions import due_time_problems, priority_problems
+from leaseforge.core.transitions.actions.jobs import due_time_problems, priority_problems
 from leaseforge.features.bulk.calls import (
     ALL,
     OPEN,
@@ -41,9 +41,9 @@ from leaseforge.model.errors import (
     TooManyOperations,
     TooManyOwnOperations,
 )
-from leaseforge.model.jobs import ResultCode
 from leaseforge.model.names import queue_name_problem
 from leaseforge.model.query import MAX_QUERY_LENGTH
+from leaseforge.model.states import ResultCode
 from leaseforge.store.call import Pipeline, Plan, ReplicaWait, replicated
 
 MAX_ID_BYTES = 64

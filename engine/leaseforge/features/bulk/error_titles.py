@@ -6,7 +6,7 @@ from dataclasses import replace
 from leaseforge.common.text import truncate
 from leaseforge.core.queries.error_groups import error_groups_call
 from leaseforge.features.bulk.model import BulkGroup, BulkOperation, BulkRequest
-from leaseforge.model.jobs import ErrorGroup
+from leaseforge.model.error_group import ErrorGroup
 from leaseforge.store.call import Pipeline, Plan
 
 MAX_TITLE = 200

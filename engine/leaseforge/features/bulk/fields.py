@@ -17,9 +17,9 @@ from leaseforge.features.bulk.model import (
     BulkState,
     HistorySearch,
 )
-from leaseforge.model.decoding import Fields, datetime_or_none, int_or_zero
 from leaseforge.model.errors import BadInput
 from leaseforge.model.query import parse_stored_query
+from leaseforge.model.records import Fields, datetime_or_none, int_or_zero
 
 _NUMBERS = {"total": "total"} | COUNT_FIELDS
 _BY_REASON = ("failed", "changed_by_reason")

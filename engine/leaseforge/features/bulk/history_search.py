@@ -11,8 +11,8 @@ from contextlib import suppress
 import structlog
 
 from leaseforge.common.times import from_unix_ms
+from leaseforge.core.catalog.search_fields import read_declared_fields
 from leaseforge.core.queries.queues import list_queue_names
-from leaseforge.core.queries.search_fields import read_declared_fields
 from leaseforge.features.bulk.calls import OPEN, collect_history_call, list_operations_call, report_history_call
 from leaseforge.features.bulk.fields import operation_from
 from leaseforge.features.bulk.model import BulkOperation, BulkState, HistorySearch

@@ -12,8 +12,9 @@ from leaseforge.features.search.scanner import SetScanner
 from leaseforge.features.search.sets import choose_sets
 from leaseforge.features.workers.task_info import get_task_defaults, has_one_attempt_left
 from leaseforge.model import limits
-from leaseforge.model.jobs import ENDED, Job, JobState
+from leaseforge.model.jobs import Job
 from leaseforge.model.query import JobQuery
+from leaseforge.model.states import ENDED, JobState
 from leaseforge.store.call import Pause, Pipeline, Plan
 
 MAX_READ = 20_000

@@ -20,14 +20,11 @@ from leaseforge.core.queries.journal import (
 )
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.core.queries.step_pages import Outline, copy_fields, decode_names
-from leaseforge.core.transitions.journal_setting import (
-    adopt_journal_setting,
-    queue_setting_call,
-)
+from leaseforge.core.transitions.actions.journal_setting import adopt_journal_setting, queue_setting_call
 from leaseforge.model import limits
-from leaseforge.model.decoding import datetime_or_none, int_or_zero
-from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import queue_key
+from leaseforge.model.records import datetime_or_none, int_or_zero
+from leaseforge.model.states import ResultCode
 from leaseforge.store.call import Arg, Call, Pipeline, Plan, script_call
 
 UNFINISHED = ("scheduled", "retrying", "ready", "running")

@@ -9,10 +9,11 @@ from leaseforge.core.queries.journal import read_journal_call
 from leaseforge.features.journal.changes import read_changes
 from leaseforge.features.journal.postgres import Connection, ConnectionPool, Row
 from leaseforge.features.journal.tables import HAS_SEARCH_VALUES, lock_cursor, mark_removed, read_record_fields
-from leaseforge.model.decoding import read_job
 from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
-from leaseforge.model.jobs import ENDED, Job, JobState
+from leaseforge.model.jobs import Job
 from leaseforge.model.names import is_job_id
+from leaseforge.model.records import read_job
+from leaseforge.model.states import ENDED, JobState
 from leaseforge.store.async_store import Store
 
 # The table has no index for ids alone. This looks for the id in each queue, by the primary key.

@@ -5,8 +5,8 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 
 from leaseforge.core.queries.journal import QueueJournal, entry_number, read_journal_call
-from leaseforge.core.transitions.enqueue import register_queue
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
+from leaseforge.core.transitions.enqueue.calls import register_queue
 from leaseforge.features.journal.changes import (
     MAX_RESTORED,
     UNFINISHED,
@@ -40,7 +40,7 @@ from leaseforge.features.journal.tables import (
     save_setting,
 )
 from leaseforge.model.errors import JournalUnavailable
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 
 _RESTORED_BYTES = 4 * 1024 * 1024

@@ -9,15 +9,15 @@ from collections.abc import Sequence
 import msgspec
 
 from leaseforge.core.queries.steps import read_job_steps
-from leaseforge.core.transitions.children import search_all_queues
-from leaseforge.core.transitions.steps import receive_replies_call
+from leaseforge.core.transitions.steps.calls import receive_replies_call
+from leaseforge.core.transitions.steps.children import search_all_queues
 from leaseforge.features.journal.changes import JobRecord
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.tables import find_ended, find_waiting_parents, read_jobs
-from leaseforge.model.changed_types import add_mark
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.steps import StepError
 from leaseforge.store.async_store import Store
+from leaseforge.values.changed_types import add_mark
 
 
 async def restore_replies(store: Store, connection: Connection, queue: str, ids: Sequence[str]) -> None:

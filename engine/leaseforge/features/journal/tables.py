@@ -11,9 +11,9 @@ import msgspec
 
 from leaseforge.features.journal.changes import JobRecord
 from leaseforge.features.journal.postgres import Connection, Row
-from leaseforge.model.decoding import datetime_or_none, int_or_zero, read_tags
-from leaseforge.model.jobs import ENDED, JobState
 from leaseforge.model.names import is_job_id
+from leaseforge.model.records import datetime_or_none, int_or_zero, read_tags
+from leaseforge.model.states import ENDED, JobState
 
 REMOVED = "removed"
 """State of a deleted job. Its row has no content, and keeps the job from being restored."""

@@ -8,7 +8,8 @@ from leaseforge.core.queries.jobs import job_call
 from leaseforge.features.leases.running import RunningJob, has_expired_lease
 from leaseforge.features.workers.leases import lost_jobs
 from leaseforge.features.workers.model import WorkerInfo
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Pipeline, Plan
 
 MAX_JOBS = 100

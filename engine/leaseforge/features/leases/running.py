@@ -22,7 +22,8 @@ from leaseforge.features.statistics.history import (
     without_unfinished_runs,
 )
 from leaseforge.features.workers.model import ReportedJob
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 MAX_RUNNING = 50_000

@@ -18,9 +18,10 @@ from leaseforge.features.leases.running import (
     stuck_after_s,
 )
 from leaseforge.model import limits
-from leaseforge.model.decoding import datetime_or_epoch, int_or_zero, read_members
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
 from leaseforge.model.names import queue_name_problem
+from leaseforge.model.records import datetime_or_epoch, int_or_zero, read_members
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 BLOCKED_RUNS = 3

@@ -1,7 +1,7 @@
 """Layout 1 has no flag `holds` in records with a unique key, and stores a fixed delay as a kind of backoff."""
 
 from leaseforge.features.migrations.conversion import Conversion, ConversionContext, script_call
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Plan
 
 

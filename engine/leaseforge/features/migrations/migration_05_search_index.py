@@ -2,7 +2,7 @@
 
 from leaseforge.features.migrations.conversion import Conversion, ConversionContext, MigrationFailed
 from leaseforge.features.search.reindex import reindex_call
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Plan
 
 PAGE_SIZE = 200

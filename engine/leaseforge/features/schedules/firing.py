@@ -6,12 +6,12 @@ from dataclasses import replace
 from itertools import chain, islice, takewhile
 
 from leaseforge.common.times import from_unix_ms
-from leaseforge.core.queries.search_fields import with_search_tags
-from leaseforge.core.transitions.enqueue import register_queue
+from leaseforge.core.catalog.search_fields import with_search_tags
+from leaseforge.core.transitions.enqueue.calls import register_queue
 from leaseforge.features.schedules.calls import SKIPPED_RUNS, NewRun, delete_call, fire_call, read_call, write_call
 from leaseforge.features.schedules.model import DELETE_UNDECLARED_AFTER, LATE_AFTER, MAX_MISSED, ScheduleInfo
 from leaseforge.model.errors import ScriptFault
-from leaseforge.model.jobs import to_ms
+from leaseforge.model.job_request import to_ms
 from leaseforge.model.schedule import Schedule, due_times, has_same_times, latest_due_time, to_unix_ms
 from leaseforge.store.call import Plan, ReplicaWait, replicated
 

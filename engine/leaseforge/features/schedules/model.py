@@ -4,8 +4,9 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal
 
-from leaseforge.model.jobs import JobState, NewJob
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.schedule import Schedule
+from leaseforge.model.states import JobState
 
 MAX_SCHEDULES = 1000
 """For each queue."""

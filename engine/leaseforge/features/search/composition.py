@@ -7,9 +7,9 @@ from typing import Any
 
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.model import limits
-from leaseforge.model.decoding import int_or_zero, read_tags
-from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
+from leaseforge.model.records import int_or_zero, read_tags
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Call, Plan, script_call
 
 SAMPLE_SIZE = 400

@@ -7,8 +7,10 @@ from leaseforge.core.queries.find_queues import find_queues_with
 from leaseforge.core.queries.jobs import job_call
 from leaseforge.features.search.find import find_jobs
 from leaseforge.model import limits
-from leaseforge.model.jobs import Job, JobState, Parent
+from leaseforge.model.job_request import Parent
+from leaseforge.model.jobs import Job
 from leaseforge.model.query import JobQuery
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Pipeline, Plan
 
 MAX_PAGES = 2

@@ -12,11 +12,12 @@ from leaseforge.features.search.scanner import Match, Position, SetScanner
 from leaseforge.features.search.sets import JobSet, Selection, choose_sets
 from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model import limits
-from leaseforge.model.decoding import read_fields, read_job
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
 from leaseforge.model.keys import queue_key
 from leaseforge.model.query import JobQuery
+from leaseforge.model.records import read_fields, read_job
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 _SECTIONS: dict[str, int] = {JobState.RUNNING: 0, JobState.READY: 1, JobState.SCHEDULED: 2, JobState.RETRYING: 2}

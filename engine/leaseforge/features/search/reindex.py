@@ -4,8 +4,8 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import Any
 
-from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Call, Plan, script_call
 
 PAGE_SIZE = 500

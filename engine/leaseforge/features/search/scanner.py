@@ -6,7 +6,7 @@ from math import inf, isfinite, nextafter
 from typing import Any, NamedTuple
 
 from leaseforge.features.search.sets import JobSet
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Call, script_call
 
 _ASCENDING = frozenset({JobState.RUNNING, JobState.READY, JobState.SCHEDULED, JobState.RETRYING})

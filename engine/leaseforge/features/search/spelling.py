@@ -5,8 +5,8 @@ from dataclasses import replace
 from math import inf
 
 from leaseforge.common.typed_text import unicode_forms, unquote
+from leaseforge.core.catalog.search_fields import list_search_fields
 from leaseforge.core.queries.queues import list_queue_names, read_each
-from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.search.sets import sizes_call
 from leaseforge.model.names import is_job_id
 from leaseforge.model.query import HELD, RESERVED_NAMES, WORD, JobQuery, Term, filter_term, split_assignment, word_tags

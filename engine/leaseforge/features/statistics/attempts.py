@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 from leaseforge.features.statistics.history import BucketSize
-from leaseforge.model.decoding import int_or_zero
 from leaseforge.model.limits import FAILURE_WINDOW_S
+from leaseforge.model.records import int_or_zero
 from leaseforge.store.call import Call, script_call
 
 _STEP_S = int(BucketSize.TEN_SECONDS)

@@ -19,9 +19,9 @@ from typing import Any
 import msgspec
 
 from leaseforge.core.queries.queues import list_queue_names, read_each
-from leaseforge.model.decoding import int_or_zero, read_fields
 from leaseforge.model.keys import SYSTEM
 from leaseforge.model.names import check_queue_name
+from leaseforge.model.records import int_or_zero, read_fields
 from leaseforge.store.call import Arg, Call, Pause, Pipeline, Plan, script_call
 from leaseforge.store.leader import elect_leader
 

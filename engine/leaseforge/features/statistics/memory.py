@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from leaseforge.core.queries.queues import read_each
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Call, Plan, script_call
 
 _OVERHEAD_BYTES = 400

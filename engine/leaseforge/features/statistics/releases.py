@@ -6,8 +6,8 @@ from datetime import datetime
 from typing import Any, NamedTuple
 
 from leaseforge.features.workers.model import WorkerInfo, WorkerState
-from leaseforge.model.decoding import datetime_or_epoch, int_or_zero, read_fields
 from leaseforge.model.keys import SYSTEM
+from leaseforge.model.records import datetime_or_epoch, int_or_zero, read_fields
 from leaseforge.store.call import Arg, Call, Plan, fixed_key, read_key_call, script_call
 
 

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from itertools import chain
 from typing import Any, NamedTuple
 
-from leaseforge.model.decoding import int_or_zero
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.records import int_or_zero
+from leaseforge.model.states import ResultCode
 from leaseforge.store.call import Call, read_result_code, script_call
 
 _POSITION = re.compile(rb"(\d{1,18})-(\d{1,18})")

@@ -8,7 +8,7 @@ import msgspec
 
 from leaseforge.features.streams.calls import BEGINNING, Entry, Position, StreamPage, read_streams_call
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.jobs import ENDED
+from leaseforge.model.states import ENDED
 from leaseforge.model.streams import StreamEvent, name_part
 from leaseforge.store.call import Plan
 

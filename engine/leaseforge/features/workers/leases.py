@@ -6,10 +6,11 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from leaseforge.features.workers.model import ReportedJob, WorkerInfo
-from leaseforge.model.decoding import datetime_or_none, fence_of_token, int_or_zero, read_progress
-from leaseforge.model.jobs import ENDED, JobState, Progress
+from leaseforge.model.jobs import Progress
 from leaseforge.model.keys import lost_key, queue_key
 from leaseforge.model.names import is_job_id, queue_name_problem
+from leaseforge.model.records import datetime_or_none, fence_of_token, int_or_zero, read_progress
+from leaseforge.model.states import ENDED, JobState
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 

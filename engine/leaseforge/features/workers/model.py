@@ -9,8 +9,8 @@ import msgspec
 
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.model import limits
-from leaseforge.model.decoding import datetime_or_epoch
-from leaseforge.model.jobs import JobState
+from leaseforge.model.records import datetime_or_epoch
+from leaseforge.model.states import JobState
 
 
 class WorkerState(StrEnum):

@@ -10,9 +10,9 @@ from msgspec.structs import asdict, replace
 from leaseforge.core.queries.jobs import Page, check_page
 from leaseforge.features.workers.model import Command, WorkerInfo, WorkerReport, WorkerState, is_worker_id
 from leaseforge.model import limits
-from leaseforge.model.decoding import datetime_or_epoch
 from leaseforge.model.errors import WorkerNotFound
 from leaseforge.model.keys import SYSTEM, worker_command_key, worker_key
+from leaseforge.model.records import datetime_or_epoch
 from leaseforge.store.call import Call, Plan, script_call
 
 

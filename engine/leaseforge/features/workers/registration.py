@@ -9,9 +9,9 @@ import msgspec
 from leaseforge.features.workers.model import Command, Registered, WorkerReport, is_worker_id
 from leaseforge.features.workers.stacks import stack_requests_key
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import SYSTEM, worker_command_key, worker_key
 from leaseforge.model.schedule import to_unix_ms
+from leaseforge.model.states import ResultCode
 from leaseforge.store.call import Call, Plan, read_result_code, replicated, script_call
 
 _pack = msgspec.msgpack.Encoder().encode

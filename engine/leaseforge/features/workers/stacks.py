@@ -9,11 +9,11 @@ from enum import StrEnum
 from leaseforge.common.redaction import redact_and_cut
 from leaseforge.features.workers.model import WorkerState
 from leaseforge.features.workers.queries import get_worker
-from leaseforge.model.decoding import datetime_or_epoch, datetime_or_none
 from leaseforge.model.errors import WorkerNotFound
 from leaseforge.model.keys import SYSTEM, system_key
 from leaseforge.model.limits import MAX_LEASE_MS
 from leaseforge.model.names import is_job_id
+from leaseforge.model.records import datetime_or_epoch, datetime_or_none
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call, read_key_call, read_result_code, script_call
 

@@ -1,7 +1,7 @@
 """How a queue becomes known, and stays known."""
 
 from leaseforge.core.queries.queues import list_queue_names
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
 

@@ -7,12 +7,12 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job, list_jobs
 from leaseforge.core.queries.queues import get_queue, list_queue_names, list_queues, sum_totals
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.statistics.history import SERIES, BucketSize, add_statistics_call, get_throughput, roll_up_all
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, JobNotFound, QueueNotFound
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.core.transitions.worker import Outcome, Settlement
-from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.core.transitions.actions.queues import pause_queue
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
+from leaseforge.model.states import JobState, ResultCode
 from tests.support.live_queue import LEASE_MS, LiveQueue
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.actions.queues import configure_queue
 from leaseforge.features.statistics.history import roll_up_call
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.leader import elect_leader
 from tests.support.live_queue import LEASE_MS, LiveQueue
 

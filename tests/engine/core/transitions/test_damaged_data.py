@@ -6,9 +6,9 @@ import pytest
 
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.job_actions import DeleteOptions, delete_job, retry_job
-from leaseforge.core.transitions.queue_actions import configure_queue, purge_queue
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.actions.jobs import DeleteOptions, delete_job, retry_job
+from leaseforge.core.transitions.actions.queues import configure_queue, purge_queue
+from leaseforge.model.states import JobState
 from tests.support.live_queue import LiveQueue
 
 Damage = Callable[[LiveQueue, str], None]

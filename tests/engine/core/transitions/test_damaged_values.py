@@ -4,8 +4,8 @@ import pytest
 
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import QueueLimits, get_queue
-from leaseforge.core.transitions.worker import Outcome
-from leaseforge.model.jobs import JobState
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.model.states import JobState
 from tests.support.live_queue import LiveQueue
 
 NUMBERS = ("rev", "attempts", "failures", "recoveries", "replays", "releases", "priority", "created_at", "ready_at")

@@ -5,16 +5,17 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from leaseforge import BadInput, IdempotencyConflict, JobFailed, Schedule, named_job
-from leaseforge.core.transitions.job_actions import cancel_job, requeue_job
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, requeue_job
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.model import BulkChange
 from leaseforge.features.schedules.actions import run_schedule, save_schedule
 from leaseforge.features.search.find import find_jobs
 from leaseforge.features.statistics.history import get_type_statistics
-from leaseforge.model.jobs import JobState, Members
+from leaseforge.model.jobs import Members
 from leaseforge.model.query import parse_query
+from leaseforge.model.states import JobState
 from leaseforge.model.steps import StepKind, Wait
 from tests.support.audit import audit_all
 from tests.support.bulk_rounds import Runner

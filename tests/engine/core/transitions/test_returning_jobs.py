@@ -5,9 +5,9 @@ import random
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.job_actions import cancel_job, reprioritise_job
-from leaseforge.core.transitions.queue_actions import configure_queue, purge_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, reprioritise_job
+from leaseforge.core.transitions.actions.queues import configure_queue, purge_queue
+from leaseforge.core.transitions.settle.settlements import Outcome
 from tests.support.audit import audit_all
 
 pytestmark = pytest.mark.slow

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import promote_job, requeue_job, retry_job
-from leaseforge.core.transitions.worker import Outcome
-from leaseforge.model.decoding import TracedTransition
+from leaseforge.core.transitions.actions.jobs import promote_job, requeue_job, retry_job
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.model.records import TracedTransition
 from leaseforge.observability import tracing
 from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue

@@ -5,9 +5,10 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.core.transitions.claim.exchange import exchange_call
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.model.errors import ScriptFault, WrongKeyType
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Call
 from leaseforge.store.sync_store import connect_sync
 from tests.support.live_queue import LEASE_MS, LiveQueue

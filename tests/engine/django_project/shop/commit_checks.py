@@ -22,11 +22,11 @@ from leaseforge.celery import Celery
 from leaseforge.celery.exceptions import NotSupported
 from leaseforge.celery.signals import after_task_publish
 from leaseforge.client.default import redirect_to
-from leaseforge.client.django_aliases import check_options
-from leaseforge.core.transitions.enqueue import enqueue_with_times
+from leaseforge.core.transitions.enqueue.calls import enqueue_with_times
+from leaseforge.django.aliases import check_options
+from leaseforge.django.table import DjangoTable
 from leaseforge.model.errors import ReplicasUnavailable, StoreAccessDenied, StoreFull
 from leaseforge.testing import run_task
-from leaseforge.transactions.django_table import DjangoTable
 from leaseforge.transactions.sender import Sender, Target
 from shop import tasks
 from shop.checks import URL, count_stored, enqueue_in_every_way, options
@@ -496,7 +496,7 @@ class WithCommits(Cases, TransactionTestCase):
             with self.assertRaisesMessage(JobNotFound, "stored when its transaction commits"):
                 self.redis.job(job)
             # The commit finds no reservation, as after a failover.
-            self.enterContext(mock.patch("leaseforge.core.transitions.enqueue.key_digest", return_value="lost"))
+            self.enterContext(mock.patch("leaseforge.core.transitions.enqueue.calls.key_digest", return_value="lost"))
 
         assert [line.split()[1] for line in logs.output] == ids == [job.id, self.redis.job(job).id]
 

@@ -2,14 +2,15 @@
 
 import pytest
 
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.batches.producer import add_to_batch, create_batch
 from leaseforge.features.search.find import find_jobs
 from leaseforge.model import limits
 from leaseforge.model.errors import BatchConflict, IdempotencyConflict
-from leaseforge.model.jobs import JobState, Members
+from leaseforge.model.jobs import Members
 from leaseforge.model.query import parse_query
+from leaseforge.model.states import JobState
 from tests.engine.test_batch_counting import complete, job, retry, start
 from tests.support.live_queue import LiveQueue, replies_lost
 

@@ -6,7 +6,7 @@ from itertools import count, islice
 import pytest
 
 from leaseforge import Client
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
 from tests.support.batch_simulation import QUEUES, BatchSimulation, run_random_batch
 from tests.support.live_queue import LiveQueue
 

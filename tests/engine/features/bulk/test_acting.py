@@ -4,14 +4,14 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, restart_job, retry_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, restart_job, retry_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.bulk import actions
 from leaseforge.features.bulk.calls import act_call, read_progress_call
 from leaseforge.features.bulk.model import ACTION_STATES, BulkAction
 from leaseforge.features.bulk.rounds import act_on_jobs, count_outcomes, drop_progress
 from leaseforge.model.errors import ScriptFault
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from tests.engine.features.bulk.test_collecting import bring
 from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue, replies_lost

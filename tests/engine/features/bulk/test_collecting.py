@@ -7,18 +7,18 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.queries.search_fields import publish_search_fields
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import delete_job, requeue_job, retry_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.catalog.search_fields import publish_search_fields
+from leaseforge.core.transitions.actions.jobs import delete_job, requeue_job, retry_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.bulk.model import ACTION_STATES, BulkAction, BulkGroup, BulkRequest
 from leaseforge.features.bulk.rounds import FINISHED, collect_jobs, drop_progress
 from leaseforge.features.search.counts import count_jobs
 from leaseforge.features.search.find import find_jobs
-from leaseforge.model.decoding import datetime_or_none
 from leaseforge.model.errors import BadInput, QueueNotFound
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import parse_query
+from leaseforge.model.records import datetime_or_none
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from tests.support.bulk_rounds import Runner, order
 from tests.support.live_queue import LiveQueue, replies_lost

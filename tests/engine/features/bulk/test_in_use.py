@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import delete_job, requeue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import delete_job, requeue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.bulk.model import BulkOperation, BulkState
 from leaseforge.features.bulk.rounds import FINISHED
 from leaseforge.model.claim import Claim

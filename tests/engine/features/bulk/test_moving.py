@@ -6,17 +6,18 @@ import pytest
 
 from leaseforge.client.operations import Operations
 from leaseforge.client.results import JobPoller
-from leaseforge.core.transitions.batch_reports import report_batch
-from leaseforge.core.transitions.follow_ups import forward_follow_ups, remove_forwarded_call
-from leaseforge.core.transitions.journal_setting import enable_journal
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
+from leaseforge.core.transitions.outbox.batch_reports import report_batch
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups, remove_forwarded_call
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.actions import create_operation
 from leaseforge.features.bulk.model import BulkChange
 from leaseforge.features.bulk.rounds import count_outcomes
 from leaseforge.features.journal.changes import read_changes
 from leaseforge.model.errors import JobNotFound, QueueNotFound
-from leaseforge.model.jobs import JobRef, JobState
+from leaseforge.model.job_request import JobRef
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from tests.engine.features.bulk.test_collecting import bring
 from tests.support.bulk_rounds import TOMORROW, Runner, order

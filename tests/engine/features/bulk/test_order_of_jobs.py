@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.job_actions import reprioritise_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import reprioritise_job
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.rounds import forward_moved_jobs, list_errors
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
-from tests.engine.core.transitions.test_order import ORDERED, run_all
+from tests.engine.core.transitions.claim.test_order import ORDERED, run_all
 from tests.engine.features.bulk.test_collecting import bring
 from tests.support import eventually_sync
 from tests.support.audit import audit_all

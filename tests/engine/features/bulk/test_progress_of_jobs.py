@@ -3,12 +3,12 @@
 import pytest
 
 from leaseforge import named_job
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, promote_job, reprioritise_job
-from leaseforge.core.transitions.steps import decide_step, signal_job, skip_step
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, promote_job, reprioritise_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.steps.calls import decide_step, signal_job, skip_step
 from leaseforge.features.bulk.rounds import FINISHED
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.steps import StepKind
 from tests.engine.features.bulk.test_collecting import bring
 from tests.support.bulk_rounds import Runner

@@ -25,8 +25,8 @@ from leaseforge.model.errors import (
     TooManyOperations,
     TooManyOwnOperations,
 )
-from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import system_key
+from leaseforge.model.states import ResultCode
 from tests.support.bulk_rounds import Runner, order
 from tests.support.live_queue import LiveQueue
 

@@ -6,7 +6,7 @@ from itertools import count
 import asyncpg
 import pytest
 
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.features.journal.changes import read_changes
 from leaseforge.features.journal.migrate import migrate
 from leaseforge.features.journal.postgres import Connection

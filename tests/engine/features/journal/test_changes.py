@@ -3,8 +3,8 @@
 import pytest
 
 from leaseforge.core.queries.journal import read_journal_call
-from leaseforge.core.transitions.journal_setting import disable_journal, enable_journal
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.journal_setting import disable_journal, enable_journal
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.journal.changes import (
     journal_state,
     list_unfinished_ids,

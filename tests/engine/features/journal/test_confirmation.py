@@ -5,12 +5,12 @@ import asyncio
 import pytest
 
 from leaseforge.core.queries.queues import list_queue_names
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.journal_setting import wait_for_postgres
+from leaseforge.core.transitions.actions.journal_setting import wait_for_postgres
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.writer import run_journal
 from leaseforge.model.errors import BadInput, JournalLate
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 

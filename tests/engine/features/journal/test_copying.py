@@ -2,8 +2,8 @@
 
 import asyncio
 
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, retry_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.journal.changes import journal_state
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.tables import delete_old_jobs

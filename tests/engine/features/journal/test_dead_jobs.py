@@ -6,15 +6,15 @@ from collections import Counter
 import pytest
 
 from leaseforge.core.queries.error_groups import list_error_groups
-from leaseforge.core.transitions.job_actions import DeleteOptions, delete_job, retry_job
-from leaseforge.core.transitions.journal_setting import disable_journal, enable_journal
-from leaseforge.core.transitions.queue_actions import configure_queue, purge_dead_jobs
+from leaseforge.core.transitions.actions.jobs import DeleteOptions, delete_job, retry_job
+from leaseforge.core.transitions.actions.journal_setting import disable_journal, enable_journal
+from leaseforge.core.transitions.actions.queues import configure_queue, purge_dead_jobs
 from leaseforge.features.journal.copying import copy_changes
 from leaseforge.features.journal.dead_jobs import forget_trimmed_in_all_queues
 from leaseforge.features.journal.reconcile import reconcile, sync_setting
 from leaseforge.features.journal.tables import delete_old_jobs
 from leaseforge.features.journal.writer import JournalProgress, run_journal
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from tests.engine.features.journal.copies import Backup, copy_all
 from tests.engine.features.journal.test_reconcile import run_all
 from tests.support import eventually

@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import delete_job
-from leaseforge.core.transitions.journal_setting import disable_journal
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import delete_job
+from leaseforge.core.transitions.actions.journal_setting import disable_journal
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.journal.history import JobHistory
 from leaseforge.features.journal.postgres import Connection, ConnectionPool
 from leaseforge.model.errors import BadInput, JobNotFound, JournalUnavailable
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.store.async_store import Store
 from tests.engine.features.journal.copies import copy_all
 from tests.support.live_queue import LiveQueue, trim_call

@@ -7,7 +7,7 @@ import asyncpg
 import pytest
 from msgspec.msgpack import encode
 
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.features.journal.migrate import list_pending, migrate
 from leaseforge.features.journal.postgres import connect
 from leaseforge.features.journal.reconcile import reconcile

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.core.transitions.journal_setting import enable_journal
-from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.features.journal.postgres import connect
 from leaseforge.features.journal.reconcile import reconcile
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from leaseforge.store.async_store import connect as connect_store
 from tests.engine.features.journal.copies import audit_restored
 from tests.engine.features.journal.postgres import PostgresServer

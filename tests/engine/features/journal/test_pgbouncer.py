@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.features.journal import reconcile as reconciling
 from leaseforge.features.journal.changes import restore_jobs
 from leaseforge.features.journal.migrate import migrate

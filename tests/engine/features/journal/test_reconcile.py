@@ -5,15 +5,15 @@ from collections import Counter
 
 import pytest
 
-from leaseforge.core.transitions.edit import edit_job
-from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, restore_job, retry_job
-from leaseforge.core.transitions.journal_setting import disable_journal, enable_journal
-from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.core.transitions.actions.edit import edit_job
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, restore_job, retry_job
+from leaseforge.core.transitions.actions.journal_setting import disable_journal, enable_journal
+from leaseforge.core.transitions.enqueue.calls import enqueue_job
+from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.reconcile import reconcile
-from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.retry_policy import Retry, revision_of
+from leaseforge.model.states import JobState, ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from tests.engine.features.journal.copies import Backup, copy_all

@@ -2,9 +2,9 @@
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import register_queue
-from leaseforge.core.transitions.job_actions import DeleteOptions, cancel_job, delete_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import DeleteOptions, cancel_job, delete_job
+from leaseforge.core.transitions.enqueue.calls import register_queue
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.journal.changes import JobRecord, read_changes, read_records, restore_jobs
 from tests.support.live_queue import LiveQueue
 

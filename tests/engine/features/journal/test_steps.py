@@ -5,10 +5,10 @@ import random
 import pytest
 
 from leaseforge.core.queries.steps import list_approvals
-from leaseforge.core.transitions.follow_ups import advance_children_call, forward_follow_ups
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
-from leaseforge.core.transitions.steps import signal_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, retry_job
+from leaseforge.core.transitions.outbox.follow_ups import advance_children_call, forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.steps.calls import signal_job
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.reconcile import reconcile
 from leaseforge.model.steps import StepError, StepKind

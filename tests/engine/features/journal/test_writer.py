@@ -13,10 +13,10 @@ import pytest
 from leaseforge import Client
 from leaseforge.core.queries.find_queues import filter_queues
 from leaseforge.core.queries.journal import read_journal_call
-from leaseforge.core.transitions.enqueue import enqueue_call, register_queue
-from leaseforge.core.transitions.job_actions import delete_job
-from leaseforge.core.transitions.journal_setting import enable_journal
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import delete_job
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
+from leaseforge.core.transitions.enqueue.calls import enqueue_call, register_queue
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.journal.changes import journal_state
 from leaseforge.features.journal.postgres import Connection, connect
 from leaseforge.features.journal.reconcile import reconcile
@@ -24,9 +24,9 @@ from leaseforge.features.journal.status import journal_status
 from leaseforge.features.journal.tables import Coverage, read_cursors
 from leaseforge.features.journal.writer import JournalProgress, pause_after_copy, run_journal
 from leaseforge.model.errors import JournalFull
-from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import system_key
 from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
+from leaseforge.model.states import ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store

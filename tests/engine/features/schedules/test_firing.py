@@ -20,8 +20,8 @@ from leaseforge import (
     StoreFull,
     named_job,
 )
-from leaseforge.core.transitions.journal_setting import enable_journal
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.schedules import actions, calls
 from leaseforge.features.schedules.calls import pack_definition
 from leaseforge.features.schedules.firing import fire_due

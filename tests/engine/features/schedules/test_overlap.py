@@ -5,9 +5,9 @@ from functools import partial
 import pytest
 
 from leaseforge import JobState, Schedule
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job
-from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue, resume_queue
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job
+from leaseforge.core.transitions.actions.queues import configure_queue, pause_queue, resume_queue
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.schedules.actions import delete_schedule, get_schedule, save_schedule
 from leaseforge.features.schedules.calls import NewRun
 from leaseforge.features.schedules.firing import record_run, run_id

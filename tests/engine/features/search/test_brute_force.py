@@ -7,15 +7,16 @@ from dataclasses import replace
 
 import pytest
 
-from leaseforge.core.queries.search_fields import publish_search_fields
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.catalog.search_fields import publish_search_fields
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.search import counts
 from leaseforge.features.search.counts import count_jobs
 from leaseforge.model import limits
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
 from leaseforge.model.query import Term, parse_query
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from tests.engine.features.search.test_find import pages
 from tests.support.live_queue import LiveQueue

@@ -2,9 +2,9 @@
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
 from leaseforge.features.search.composition import SAMPLE_SIZE, Share, get_composition
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
 

@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from leaseforge import Client, Context, Worker, task
-from leaseforge.core.queries.search_fields import list_search_fields
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import requeue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.catalog.search_fields import list_search_fields
+from leaseforge.core.transitions.actions.jobs import requeue_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.search.family import get_family
-from leaseforge.model.jobs import NewJob, Parent
+from leaseforge.model.job_request import NewJob, Parent
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
 

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from leaseforge import Client, Context, task
-from leaseforge.core.queries.search_fields import list_search_fields, publish_search_fields, search_tags
-from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.job_actions import retry_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.catalog.search_fields import list_search_fields, publish_search_fields, search_tags
+from leaseforge.core.transitions.actions.jobs import retry_job
+from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.search.find import find_jobs
 from leaseforge.model import limits
 from leaseforge.model.query import parse_query

@@ -6,15 +6,16 @@ from typing import Any, cast
 
 import pytest
 
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, retry_job
+from leaseforge.core.transitions.enqueue.calls import enqueue_jobs
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.search.find import JobPage, find_jobs
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, QueueNotFound
-from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.jobs import Job
 from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.model.ranges import format_time
+from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Pipeline, Plan
 from tests.support.live_queue import LiveQueue

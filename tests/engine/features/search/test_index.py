@@ -2,10 +2,10 @@
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import delete_job, requeue_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.actions.jobs import delete_job, requeue_job
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.search.reindex import PAGE_SIZE, Reindexed, reindex_call, reindex_queue
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from tests.support.index_audit import audit_index
 from tests.support.live_queue import LiveQueue, trim_call
 

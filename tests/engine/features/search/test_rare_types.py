@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from leaseforge.client.operations import Operations
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.search.find import JobPage, find_jobs
 from leaseforge.model import limits
 from leaseforge.model.query import parse_query

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.core.catalog.search_fields import publish_search_fields
 from leaseforge.features.bulk.actions import create_operation
 from leaseforge.features.bulk.model import BulkAction, BulkRequest
 from leaseforge.features.search.counts import count_jobs

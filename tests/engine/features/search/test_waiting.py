@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.core.transitions.actions.queues import pause_queue
 from leaseforge.features.search.counts import count_jobs
 from leaseforge.features.search.find import find_jobs
 from leaseforge.model import limits

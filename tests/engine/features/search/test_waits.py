@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.actions.jobs import cancel_job
 from leaseforge.features.search.counts import count_jobs
 from leaseforge.features.search.find import find_jobs
 from leaseforge.model.errors import BadInput

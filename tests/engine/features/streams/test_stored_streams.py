@@ -6,10 +6,10 @@ from itertools import islice
 import pytest
 
 from leaseforge import AsyncClient, BadInput, Client, JobNotFound, JobRef
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.bulk.model import BulkChange
 from leaseforge.features.streams.cursor import read_events
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.states import ResultCode
 from tests.faults.servers import FaultyServer
 from tests.support import eventually
 from tests.support.bulk_rounds import Runner

@@ -3,8 +3,9 @@
 import msgspec
 import pytest
 
-from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.worker import Outcome, progress_call
+from leaseforge.core.transitions.actions.jobs import cancel_job
+from leaseforge.core.transitions.claim.leases import progress_call
+from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.workers.leases import get_reported_leases, lost_jobs
 from leaseforge.features.workers.model import Command, ReportedJob
 from leaseforge.features.workers.queries import get_worker

@@ -13,7 +13,7 @@ from opentelemetry import trace
 
 from leaseforge import Client
 from leaseforge.common.config import read_settings
-from leaseforge.model.jobs import JobState
+from leaseforge.model.states import JobState
 from leaseforge.observability.tracing_sdk import Recording
 from leaseforge.observability.tracing_settings import TracingSettings
 from tests.engine.observability.tracing.conftest import TASKS, TRACING

@@ -30,7 +30,7 @@ from leaseforge import task
 from leaseforge.tasks.registry import Registry
 from leaseforge.model.validation import new_job
 from leaseforge.observability import tracing
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
 from leaseforge.common.config import read_settings
 from leaseforge.store.async_store import connect
 from leaseforge_worker.settings import WorkerSettings

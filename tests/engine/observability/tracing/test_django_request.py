@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from leaseforge import Client
-from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.features.journal.migrate import migrate
 from leaseforge.features.journal.reconcile import reconcile
 from tests.cluster.redis_cluster import running_cluster

@@ -8,7 +8,7 @@ from typing import Any
 from django.core.management.base import BaseCommand
 from django.db import connections
 
-from leaseforge.client.django_aliases import default_options
+from leaseforge.django.aliases import default_options
 from leaseforge_cli.main import main
 
 _WITH_TASKS = ("worker", "dev")

@@ -1,0 +1,1 @@
+"""What workers publish about their tasks: options and search fields."""

@@ -1,0 +1,1 @@
+"""Gives jobs to workers, and keeps their leases."""

@@ -1,0 +1,1 @@
+"""Stores new jobs."""

@@ -1,0 +1,1 @@
+"""Forwards jobs and messages from one queue to another."""

@@ -1,0 +1,1 @@
+"""Stores steps, waits and the children of steps."""

@@ -1,0 +1,69 @@
+-- stage_children: stores one page of the children of a wait that a running job is about to open
+--
+-- No child starts yet. The suspension starts all pages, so a crash before it starts none. Safe to repeat.
+-- The map needs room for the records of all its children, and of those that other maps of the queue are starting.
+--
+-- keys guard, meta, counts, completed
+-- ARGV[1] id     text  the job
+-- ARGV[2] token  text  the token it was claimed with
+-- ARGV[3] number int   of the page, from 1; 0 only checks for room
+-- ARGV[4] pages  int   number of all pages
+-- ARGV[5] page   bytes msgpack map: see `open_page` in steps/lib/suspension.lua, and the ids that it has `created`
+-- ARGV[6] jobs   bytes the packed jobs to create
+-- returns ok, fenced, full (Redis has no room, and the earlier pages are removed), conflict (the same, but other maps
+--   will free their room)
+-- flags allow-oom
+-- uses queue, room
+
+-- About the memory of the children of one page, without their payloads.
+local PAGE_BYTES = 120000
+local MAX_COUNTED_MAPS = 1000
+-- A map can wait for its retry, so callers get this long to read a large result before it makes room.
+local MIN_AGE_MS = 60000
+-- The room of a map is free this long after its end, at the latest.
+local FREED_AFTER_MS = 600000
+
+local function count_unstarted_pages()
+  local pages, entries = 0, redis.call('ZRANGE', PREFIX .. 'index:paging', 0, MAX_COUNTED_MAPS - 1, 'REV', 'WITHSCORES')
+  for i = 2, #entries, 2 do
+    pages = pages + tonumber(entries[i])
+  end
+  return pages
+end
+
+local function note_map(K, id)
+  redis.call('HSET', K.meta, 'last_map', id .. ' ' .. NOW_TEXT)
+end
+
+-- Returns whether the last map that got room is open, or has ended only lately.
+local function will_free_room(K)
+  local id, seen_at = string.match(read_meta().last_map or '', '^(%S+) (%d+)$')
+  local last = id and redis.pcall('HMGET', record_key(id), 'state', 'children') or {}
+  if last[1] == 'scheduled' and last[2] then
+    note_map(K, id)
+    return true
+  end
+  return id and NOW - tonumber(seen_at) < FREED_AFTER_MS
+end
+
+local function stage_children(K, A)
+  local job = load_claimed_job(A.id, A.token)
+  if not job then
+    return 'fenced'
+  end
+  prepare_steps(job)
+  local reserved = (count_unstarted_pages() + tonumber(A.pages)) * PAGE_BYTES
+  remove_large_jobs(K, MIN_AGE_MS, NO_LARGE_MAP_ABOVE, reserved)
+  if memory_above(NO_LARGE_MAP_ABOVE, reserved) then
+    remove_staged_pages(job.id)
+    return will_free_room(K) and 'conflict' or 'full'
+  elseif A.number == '0' then
+    return 'ok'
+  end
+  if A.number == A.pages then
+    note_map(K, job.id)
+  end
+  redis.call('HSET', steps_key(job.id), 'staged' .. A.number, A.page, 'staged_jobs' .. A.number, A.jobs)
+  redis.call('HSET', record_key(job.id), 'steps', job.steps or '0', 'holds', '1', 'large', '1')
+  return 'ok'
+end

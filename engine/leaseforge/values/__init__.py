@@ -1,0 +1,1 @@
+"""Python values as JSON: encodes them, decodes them by an annotation, and finds what JSON would change."""

@@ -1,0 +1,181 @@
+"""Pydantic's constraints, validators, types and unions apply wherever an annotation has them. So do sentinels."""
+
+from dataclasses import dataclass
+from datetime import date
+from typing import Annotated, Any, Literal, TypedDict
+
+import msgspec
+import pydantic
+import pytest
+from annotated_types import Gt, MaxLen
+from pydantic import UUID4, AfterValidator, BaseModel, Field, HttpUrl, PositiveInt, SecretStr
+
+from leaseforge import BadInput, JobRef, Steps, TaskError, task
+from leaseforge.tasks.by_name import describe_task
+from leaseforge.tasks.registry import Registry
+from leaseforge.testing import EagerClient, run_task
+from leaseforge.values.value_shapes import read_shape, write_shape
+
+UNCHANGED = sentinel("UNCHANGED")
+type Cents = PositiveInt
+type Maybe[T] = T | UNCHANGED
+Lower = Annotated[str, AfterValidator(str.lower)]
+
+
+class Cat(BaseModel):
+    kind: Literal["cat"] = "cat"
+    photo: bytes = b""
+
+
+class Dog(BaseModel):
+    kind: Literal["dog"] = "dog"
+
+
+@dataclass
+class Line:
+    cents: PositiveInt
+
+
+class Row(TypedDict):
+    cents: Cents
+
+
+@pydantic.dataclasses.dataclass
+class Checked:
+    cents: int = Field(gt=0)
+
+
+class Packed(msgspec.Struct):
+    cents: PositiveInt
+
+
+def taking(annotation, **options):
+    def run(value: annotation):
+        return repr(value)
+
+    return task(**options)(run)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "valid", "invalid"),
+    [
+        (PositiveInt, 5, -500),
+        (Annotated[int, Field(le=100)], 100, 250),
+        (Annotated[int, Gt(0)] | None, None, -500),
+        (Annotated[bytes, MaxLen(2)], b"\xff\xfe", b"abc"),
+        (dict[int, list[Cents]], {1: [5]}, {1: [-500]}),
+        (HttpUrl, HttpUrl("https://example.com/a"), "no address"),
+        (Line, Line(5), {"cents": -500}),
+        (Row, {"cents": 5}, {"cents": -500}),
+        (Checked, Checked(5), {"cents": -500}),
+        (Cat | Dog, Dog(), {"kind": "fish"}),
+        (list[Annotated[Cat | Dog, Field(discriminator="kind")]], [Dog(), Cat(photo=b"abcd")], [{}]),
+    ],
+)
+def test_producer_and_worker_apply_the_annotation(annotation, valid, invalid):
+    run = taking(annotation)
+
+    assert run_task(run.job(valid)).result == repr(valid)
+    with pytest.raises(BadInput, match=r"\$\.value"):
+        run.job(invalid)
+    assert run_task(run, {"value": invalid}).reason == "bad_payload"
+
+
+def test_constraints_apply_to_every_kind_of_parameter():
+    @task
+    def spread(*amounts: PositiveInt, limit: PositiveInt = None, **more: PositiveInt): ...
+
+    @task
+    def with_context(ctx, line: Line): ...
+
+    assert run_task(spread.job(1, limit=None, other=2)).state == "completed"
+    for create in (
+        lambda: spread.job(1, -1),
+        lambda: spread.job(limit=-1),
+        lambda: spread.job(other=-1),
+        lambda: with_context.job(Line(-1)),
+    ):
+        with pytest.raises(BadInput, match="greater than 0"):
+            create()
+
+
+def test_validator_converts_unless_it_would_convert_twice():
+    assert run_task(taking(Lower).job("ADA")).result == "'ada'"
+    with pytest.raises(BadInput, match=r"value: .* Make its validators safe to run twice"):
+        taking(Annotated[int, AfterValidator(lambda euros: euros * 100)]).job(5)
+
+
+def test_refusal_does_not_quote_the_value():
+    outcome = run_task(taking(HttpUrl), {"value": "hunter2"})
+
+    assert (outcome.reason, "hunter2" in f"{outcome.error}{outcome.traceback}") == ("bad_payload", False)
+
+
+def test_secret_is_never_stored_as_asterisks():
+    with pytest.raises(BadInput, match="SecretStr would be stored as asterisks"):
+        taking(SecretStr).job(SecretStr("hunter2"))
+
+
+@pytest.mark.parametrize("annotation", [Packed, tuple[PositiveInt, Annotated[int, msgspec.Meta(gt=0)]]])
+def test_constraint_that_nothing_would_check_is_refused(annotation):
+    waiting = task(name="wait")(lambda: Steps().wait_for("it", annotation))
+
+    with pytest.raises(TaskError, match=r"cannot check the constraints of `value`.* Use `msgspec.Meta`"):
+        Registry([taking(annotation)])
+    assert "cannot check the constraints" in run_task(waiting.job()).error.message
+
+
+@pytest.mark.parametrize(("annotation", "kind"), [(PositiveInt, "int"), (UUID4, "uuid"), (Lower, None)])
+def test_job_by_name_reads_its_key_unless_a_validator_can_change_it(annotation, kind):
+    run = taking(annotation, key=lambda value: value)
+    run.prepare()
+
+    key = describe_task(run).key
+
+    assert (key.kind if key.paths else None) == kind
+
+
+def test_forms_get_the_limits_and_the_models():
+    @task
+    def adopt(pet: Cat | Dog, count: PositiveInt = 1): ...
+
+    schema = msgspec.json.decode(Registry([adopt]).forms()["adopt"])["$defs"]
+
+    assert schema["Arguments"]["properties"]["count"] == {"exclusiveMinimum": 0, "type": "integer", "default": 1}
+    assert schema.keys() == {"Arguments", "Cat", "Dog"}
+
+
+@pytest.mark.parametrize(("annotation", "checked"), [(Cat | Dog, Any), (Lower, Any), (PositiveInt, int)])
+def test_console_checks_a_signal_no_more_strictly_than_the_task(annotation, checked):
+    assert read_shape(write_shape(annotation, "Name")) == checked
+
+
+@pytest.mark.parametrize(
+    "annotation", [date | UNCHANGED | None, Maybe[date | None], Annotated[date | UNCHANGED | None, "day"]]
+)
+def test_parameter_with_a_sentinel_can_be_passed_and_left_out(annotation):
+    @task
+    def update(birthday: annotation = UNCHANGED):
+        return repr(birthday)
+
+    for value in (None, date(2000, 1, 2)):
+        assert run_task(update.job(birthday=value)).result == repr(value)
+    assert run_task(update.job()).result == run_task(update.job(UNCHANGED)).result == "UNCHANGED"
+    assert run_task(update, {"birthday": None}).result == "None"
+
+
+def test_job_is_json_as_a_result_and_as_an_argument():
+    client = EagerClient()
+
+    @task
+    def receipt(): ...
+
+    @task
+    def charge() -> dict[str, JobRef]:
+        return {"receipt": sent}
+
+    sent = client.enqueue(receipt.job())
+
+    assert client.result(client.enqueue(charge.job())) == {"receipt": sent}
+    assert run_task(taking(JobRef).job(sent)).result == repr(sent)
+    assert sent.task is receipt

@@ -53,6 +53,7 @@ QUICK_TESTS = (
     "tests/console/bulk/test_one_job.py::test_it_stays_on_the_list_and_shows_a_toast",
     "tests/console/dead/test_failed_page.py",
     "tests/console/delayed/test_delayed_page.py",
+    "tests/console/formatting/test_filters.py",
     "tests/console/incidents/test_expiring_tokens.py",
     "tests/console/job_detail/test_task_defaults.py",
     "tests/console/jobs/test_query_times.py",
@@ -69,6 +70,7 @@ QUICK_TESTS = (
     "tests/console/test_template_rules.py",
     "tests/console/users/test_leavers.py::test_a_service_token_that_lost_rights_is_marked_and_told_why",
     "tests/console/waits/test_waits_page.py::test_each_type_and_step_has_a_row_that_leads_to_its_jobs",
+    "tests/console/web/test_paths.py",
     "tests/console/workers/test_workers.py",
     # The cheap files of the other folders.
     "tests/cli/commands/test_users.py",

@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 from dataclasses import replace
 from itertools import accumulate, combinations, permutations, product
 
-from leaseforge_worker.claiming.lookout import FRESH_BEHIND_BATCHES_S, FRESH_S
+from leaseforge_worker.claiming.poller import FRESH_BEHIND_BATCHES_S, FRESH_S
 from leaseforge_worker.running.prefetch import PREFETCH_S
 from tests.simulation.scenarios import KEYS, simulate
 
@@ -79,7 +79,7 @@ def check_attempts(scenario, record):
 
 
 def check_order(scenario, record):
-    """Counts the claims of a later queue that leave after a look could have found an earlier job.
+    """Counts the claims of a later queue that leave after a poll could have found an earlier job.
 
     A worker gives other workers the jobs that it has no room for, so only a single one can show this.
     """

@@ -13,7 +13,7 @@ def publish(*tasks, queues=None, worker="w1", ttl_ms=60_000, age_ms=10_000, allo
     for task in tasks:
         task.prepare()
     options = {task.name: describe_task(task, allowed) for task in tasks}
-    shapes = {task.name: read_shape(task.list_schemas()) for task in tasks}
+    shapes = {task.name: read_shape(task.adapter.list_schemas()) for task in tasks}
     served = [task.queue for task in tasks] if queues is None else queues
     publication = task_catalog.Publication(options, served, shapes)
     return publication.call(worker, ttl_ms=ttl_ms, age_ms=age_ms, with_content=with_content)

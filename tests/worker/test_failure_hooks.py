@@ -1,4 +1,4 @@
-"""`on_failure` in whole workers. tests/engine/core/transitions/settle/test_failure_hook.py has the other ends of a job."""
+"""`on_failure` in whole workers. tests/engine/core/transitions/settle/test_failure_hook.py has the other ends."""
 
 from datetime import UTC, datetime, timedelta
 

@@ -220,7 +220,7 @@ async def test_call_that_settles_a_later_queue_does_not_pass_a_waiting_job(peak)
         await eventually(lambda: peak.starts)
         await peak.enqueue(queue="mail")
         await peak.enqueue(queue="urgent")
-        await asyncio.sleep(0.5)  # the last look is then old, and the job long beside a busy machine's round trip
+        await asyncio.sleep(0.5)  # the last poll is then old, and the job long beside a busy machine's round trip
         peak.gate.set()
         await eventually(lambda: len(peak.starts) == 3)
 

@@ -1,5 +1,9 @@
 """The app `leaseforge.django`: makes `task.enqueue` of Leaseforge's own tasks follow the TASKS setting."""
 
+import leaseforge.django.version  # noqa: F401
+
+# isort: split
+
 from typing import Any
 
 from django.apps import AppConfig

@@ -1,5 +1,9 @@
 """Enqueues Django tasks as jobs and reads their results."""
 
+import leaseforge.django.version  # noqa: F401
+
+# isort: split
+
 import sys
 from contextlib import suppress
 from dataclasses import replace

@@ -14,6 +14,7 @@ from weakref import WeakKeyDictionary, WeakSet
 lazy from asgiref.sync import ThreadSensitiveContext, sync_to_async
 lazy from django import conf, db
 
+HIDE_IN_TRACEBACKS = True
 _test_connections: ContextVar[Sequence[Any]] = ContextVar("test_connections", default=())
 """The connections of the test that called `run_task`. Its task uses them and leaves them open."""
 _test_depths: WeakKeyDictionary[Any, int] = WeakKeyDictionary()

@@ -1,5 +1,9 @@
 """Finds the tasks of a Django project: in `tasks.py` of each installed app, and in the modules that these import."""
 
+import leaseforge.django.version  # noqa: F401
+
+# isort: split
+
 import sys
 from typing import Any
 

@@ -14,13 +14,17 @@ from weakref import ref
 from asgiref.sync import AsyncToSync, SyncToAsync, sync_to_async
 from django.db import Error, transaction
 
-from leaseforge.client import eager_mode
+from leaseforge.client import default, eager_mode
+from leaseforge.client.plans import job_ref
+from leaseforge.core.transitions.enqueue.calls import Stored
 from leaseforge.django.aliases import default_options, list_databases
 from leaseforge.django.connections import find_open_transactions, has_database
 from leaseforge.django.table import find_table
 from leaseforge.model.errors import LeaseforgeError
+from leaseforge.model.job_request import NewJob
 from leaseforge.model.limits import MAX_BULK
 from leaseforge.store.sync_store import SyncStore
+from leaseforge.tasks.enqueuer import JobHandle
 from leaseforge.transactions.dialects import POSTGRES
 from leaseforge.transactions.pending_jobs import (
     PendingIndex,
@@ -158,6 +162,23 @@ def find_transaction(options: Mapping[str, Any] | None = None, *, waits_by_defau
             found.needs_capture = bool(option) and found.is_test_case
             return found
     return None
+
+
+def enqueue_on_commit[Result](job: NewJob[Result], transaction: Transaction) -> JobHandle[Result]:
+    """Adds a job of `task.enqueue` to the transaction. Its handle gets the final answer at the commit."""
+    if (eager := eager_mode.find_client()) is not None:
+        handle: JobHandle[Result] = JobHandle(job.id, job.queue, True, job.task)
+        transaction.add(PendingJob.to_run(job, handle, partial(eager.enqueue, job)))
+        return handle
+
+    def update_handle(stored: Stored) -> None:
+        """Another caller may have stored a duplicate since the preview."""
+        vars(handle).update(vars(job_ref(job, stored.enqueued)))
+
+    store = default.redis_client().store
+    handle = job_ref(job, transaction.index.preview(job, store), JobHandle)
+    transaction.add(PendingJob.to_store(job, handle, store, update_handle))
+    return handle
 
 
 def call_with_commit(function: Callable[[], object], *, can_call_now: bool) -> None:

@@ -3,14 +3,13 @@
 from collections import deque
 from collections.abc import Callable, Hashable
 from contextlib import suppress
-from functools import cached_property
-from typing import Any, NamedTuple
-from weakref import WeakKeyDictionary
+from typing import Any, NamedTuple, cast
 
 from leaseforge.common.warn import is_first
 from leaseforge.guards.retry_paths import RetryPath, is_discarded
 from leaseforge.model.mistakes import Mistake
 from leaseforge.model.retry_policy import Retry
+from leaseforge.tasks.context import RunState
 from leaseforge.tasks.current import Caller, find_caller, run_state, running_attempt, running_step
 
 BAD_CONTINUE = "bad_continue"
@@ -58,16 +57,13 @@ class AttemptChecks:
     """The checks of one attempt. Any thread may use them. `report` gets each warning once."""
 
     def __init__(self, report: Callable[[Mistake], None]) -> None:
+        self.notes: dict[str, Any] = {}
+        """What the `StepWatcher` of each framework keeps from one step to the next."""
         self._report = report
         self._reported: set[Hashable] = set()
         self._requests: deque[_Request] = deque()
         self._pending: deque[_Request] = deque()
         self._handled_waits: set[object] = set()
-
-    @cached_property
-    def sessions(self) -> WeakKeyDictionary[Any, Any]:
-        """The SQLAlchemy sessions that the attempt has used: see `step_writes`."""
-        return WeakKeyDictionary()
 
     def warn(self, mistake: Mistake) -> None:
         """Writes a warning to the job's log and to the worker's."""
@@ -91,7 +87,7 @@ class AttemptChecks:
         path, steps = RetryPath(retry, caller.task), {}
         for variables in (task.get_context() for task in list(path.tasks)):
             if (attempt := variables.get(running_attempt)) and not attempt[0].is_eager:
-                steps[run_state(attempt[0]).open_checks()] = variables.get(running_step)
+                steps[checks_of(run_state(attempt[0]))] = variables.get(running_step)
         for checks, step in (steps | {self: caller.step}).items():
             checks.add_request(_Request(retry, step, path=path))
 
@@ -146,3 +142,8 @@ class AttemptChecks:
         """Frees the variables of the task."""
         self._requests.clear()
         self._pending.clear()
+
+
+def checks_of(run: RunState) -> AttemptChecks:
+    """Returns the checks of an attempt. The layer of tasks knows only their interface."""
+    return cast("AttemptChecks", run.open_checks())

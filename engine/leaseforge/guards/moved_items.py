@@ -2,7 +2,6 @@
 
 import dataclasses
 import re
-import sys
 from collections.abc import Iterable
 from datetime import date, time, timedelta
 from decimal import Decimal
@@ -17,8 +16,8 @@ from uuid import UUID
 
 import msgspec
 
-from leaseforge.steps.outcomes import BadStep
 from leaseforge.tasks.definition import Task
+from leaseforge.tasks.frameworks import list_frameworks
 
 _MAX_VALUES = 100
 _MAX_MEMBERS = 20
@@ -42,18 +41,18 @@ class MovedItems:
         self._gained: dict[tuple[str, str], str] = {}
         """These steps and the new ones, by their loop and the arguments that they have now."""
 
-    def check(self, name: str, stored: str | None, current: str) -> None:
-        """Raises BadStep if arguments have moved between this step and another.
+    def find_problem(self, name: str, stored: str | None, current: str) -> str | None:
+        """Returns an error message if arguments have moved between this step and another.
 
         `stored` is None for a new step. An empty digest is unknown.
         """
         if stored == current or "" in (stored, current):
-            return
+            return None
         loop = _NUMBER.sub("", name)
         # Both steps must have changed. After a deploy, the equal steps of a polling loop have old and new arguments.
         if other := self._lost.get((loop, current)) or (stored and self._gained.get((loop, stored))):
             self.has_moved = True
-            raise BadStep(
+            return (
                 f"and step {other!r} have swapped arguments since an earlier attempt, so an item would get the result "
                 "of another: put the item into the name in place of a counter, or loop in a fixed order. "
                 "Choose random arguments inside the step. Before you retry this job, check which items it has done"
@@ -61,6 +60,7 @@ class MovedItems:
         if stored:
             self._lost[loop, stored] = name
         self._gained[loop, current] = name
+        return None
 
     def allow_changed_arguments(self, name: str, job_id: str, call: partial[Any]) -> None:
         """Notes the arguments after a step has run. If it has changed them, the next step may have them too."""
@@ -100,7 +100,7 @@ def _describe(value: Any) -> tuple[str, Iterable[object]]:
 
 
 def _list_members(value: Any, kind: type[Any]) -> Iterable[object]:
-    """A row of Django or SQLAlchemy gives only its primary key, because its other fields may need a query."""
+    """A row of a database gives only its primary key, because its other fields may need a query."""
     if issubclass(kind, list | tuple | dict):
         members: Iterable[object] = value.items() if issubclass(kind, dict) else value
         return members
@@ -110,8 +110,9 @@ def _list_members(value: Any, kind: type[Any]) -> Iterable[object]:
         return value.func, *value.args, *value.keywords.values()
     if hasattr(kind, "pk"):
         return (value.pk,)
-    if hasattr(kind, "__mapper__"):
-        return (sys.modules["sqlalchemy"].inspect(value).identity,)
+    for framework in list_frameworks():
+        if key := framework.identify_row(value):
+            return key
     if dataclasses.is_dataclass(kind):
         return (getattr(value, field.name) for field in dataclasses.fields(kind))
     if issubclass(kind, msgspec.Struct):

@@ -10,7 +10,7 @@ from leaseforge.model.states import JobState
 
 
 class FailureHook(msgspec.Struct, frozen=True, array_like=True):
-    """The job that settle/lib/failure_hook.lua creates. `extra` has further options, as the enqueue script takes them."""
+    """The job that failure_hook.lua creates. `extra` has further options, as the enqueue script takes them."""
 
     type: str
     queue: str

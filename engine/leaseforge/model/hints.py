@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, NoReturn
 
-CELERY_OPTIONS: Mapping[str, str] = {
+FOREIGN_OPTIONS: Mapping[str, str] = {
     "acks_late": "remove it, because a job runs again after a crash",
     "autoretry_for": "use retry_on of @task",
     "bind": "remove it and `self`, and call current_context()",
@@ -35,7 +35,8 @@ FOREIGN_TASK_ATTRIBUTES: Mapping[str, str] = {
     **dict.fromkeys(("defer_async", "kiq"), "use await aenqueue(...)"),
     "send_with_options": "use using(delay=..., at=...).enqueue(...)",
 }
-CELERY_RESULT_ATTRIBUTES: Mapping[str, str] = {
+FOREIGN_TASK_ADVICE = "is a Django task: pass task.job(...), or task_job(task, ...)"
+FOREIGN_RESULT_ATTRIBUTES: Mapping[str, str] = {
     "get": "use result(timeout=...)",
     "revoke": "use default_client().cancel(job)",
     **dict.fromkeys(("ready", "state", "status"), "use default_client().job(job).state"),

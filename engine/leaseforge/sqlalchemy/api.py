@@ -1,4 +1,4 @@
-"""Commits jobs together with a SQLAlchemy session. Needs SQLAlchemy 2, which Leaseforge does not install."""
+"""The functions that a program calls."""
 
 from __future__ import annotations
 
@@ -13,12 +13,10 @@ lazy from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_scoped_
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_request import NewJob, copy_job
 from leaseforge.model.validation import check_job
+from leaseforge.sqlalchemy.framework import relays
 from leaseforge.sqlalchemy.sessions import ASYNCIO_EXTENSION, add_job
 from leaseforge.sqlalchemy.table import ConnectionTable, has_table_support, relay
-from leaseforge.transactions.relays import add_relay
 from leaseforge.transactions.table import TableRefused
-
-__all__ = ["create_jobs_table", "enqueue_on_commit", "relay_from"]
 
 
 def enqueue_on_commit(
@@ -46,7 +44,7 @@ def relay_from(engine: Engine | AsyncEngine) -> None:
     if not isinstance(sync_engine, Engine):
         raise BadInput([FieldProblem("engine", f"must be an Engine or an AsyncEngine, not {type(engine).__name__}")])
     if has_table_support(sync_engine):
-        add_relay(str(sync_engine.url.set(query={})), partial(relay, sync_engine))
+        relays.append((str(sync_engine.url.set(query={})), partial(relay, sync_engine)))
 
 
 def create_jobs_table(connection: Connection) -> None:

@@ -20,10 +20,10 @@ from leaseforge.model.steps import DEFAULT_WAIT_MS, Approval, ChildKey, StepFail
 from leaseforge.steps.attempt import StepCoroutine, StepPlan, StepsLoaded
 from leaseforge.steps.requests import StepReply, StepRequest
 from leaseforge.tasks.context import Context, Interrupted
-from leaseforge.tasks.current import current_context, run_state
+from leaseforge.tasks.current import current_context
 from leaseforge.tasks.errors import StepExit
 from leaseforge.values.annotations import MISSING
-lazy from leaseforge.steps.runner import StepRunner
+lazy from leaseforge.steps.runner import StepRunner, open_runner
 
 _COROUTINE_METHODS = frozenset({"run", "sleep", "wait_for", "approval", "call", "map"})
 _TIMEOUT = timedelta(milliseconds=DEFAULT_WAIT_MS)
@@ -37,7 +37,7 @@ class Steps:
     """
 
     def __init__(self, ctx: Context | None = None) -> None:
-        self._runner = run_state(ctx or current_context()).open_steps()
+        self._runner = open_runner(ctx or current_context())
 
     def run[**P, T](self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Calls the function, unless the step has finished. Returns the result, decoded to the return annotation.
@@ -135,7 +135,7 @@ class AsyncSteps:
     """`Steps` for `async def` tasks. Calls of `run` may be parallel, for example with `asyncio.gather`."""
 
     def __init__(self, ctx: Context | None = None) -> None:
-        self._runner = run_state(ctx or current_context()).open_steps()
+        self._runner = open_runner(ctx or current_context())
         self._drive = _AsyncDriver(self._runner).drive
 
     if not TYPE_CHECKING:

@@ -17,7 +17,7 @@ from functools import partial
 from itertools import repeat
 from typing import Any, NamedTuple, NoReturn
 
-from leaseforge.guards.lost_retries import AttemptChecks
+from leaseforge.guards.lost_retries import AttemptChecks, checks_of
 from leaseforge.guards.moved_items import MovedItems
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import StoreError
@@ -35,9 +35,9 @@ from leaseforge.steps.parallel import ParallelSteps, is_branch_cancelled
 from leaseforge.steps.replay_log import ReplayLog
 from leaseforge.steps.requests import Deliver, LoadSteps, SaveStep, StepReply, StepRequest
 from leaseforge.steps.results import UnstoredResult, unstored_result
+from leaseforge.tasks.context import RunState
 from leaseforge.tasks.errors import StepExit
 from leaseforge.values.changed_types import ChangedValue
-lazy from leaseforge.tasks.context import RunState
 
 type StepPlan[T] = Generator[StepRequest | partial[Any] | asyncio.Event | float | None, Any, T]
 
@@ -93,11 +93,20 @@ class StepAttempt:
     @property
     def checks(self) -> AttemptChecks:
         """The checks for the mistakes of this attempt."""
-        return self._run.open_checks()
+        return checks_of(self._run)
 
     def warn(self, mistake: Mistake) -> None:
         """Writes a warning to the job's log and to the worker's."""
         self.checks.warn(mistake)
+
+    def check_item(self, name: str, stored: str | None, current: str) -> None:
+        """Raises BadStep if the item of this step has moved. See `MovedItems`."""
+        if problem := self.moved_items.find_problem(name, stored, current):
+            raise BadStep(problem)
+
+    def add_log_line(self, line: str) -> None:
+        """Adds a line of the task to the job's log, unless an earlier attempt has written it."""
+        self.log.add(line)
 
     def start_part(self, name: str) -> None:
         """Tells readers that a step runs, so that they discard what it has emitted in an earlier attempt."""

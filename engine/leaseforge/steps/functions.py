@@ -60,7 +60,7 @@ class StepFunctions:
                 step = yield from self._attempt.find_stored(name, StepKind.RUN)
                 self._digests[name] = digest_call(self._attempt.claim.id, call)
                 if self._attempt.has_earlier_steps:
-                    self._attempt.moved_items.check(name, step.digest if step else None, self._digests[name])
+                    self._attempt.check_item(name, step.digest if step else None, self._digests[name])
                 if step is not None:
                     return (yield from self._replay(step, decoder))
                 yield from self._attempt.begin_step(name, StepKind.RUN)
@@ -111,16 +111,8 @@ class StepFunctions:
         has_failed = error is not None
         if misuse := self._attempt.checks.find_misuse(has_failed=has_failed, is_done=not has_failed, step=(self, name)):
             raise BadStep(f"is not stored: {misuse.message}")
-        if error is None and writes.is_uncommitted(is_parallel=self._attempt.is_parallel):
-            raise BadStep(
-                "leaves writes or jobs in an open database transaction, which a wait or a failure would roll back: "
-                "commit inside the function of the step, remove any transaction around it, and retry the job"
-            )
-        if error is None and writes.commits.has_lost_writes:
-            raise BadStep(
-                "has caught a database error inside its transaction, so Postgres rolled back its writes at the commit: "
-                "catch the error outside the transaction or a savepoint, and retry the job"
-            )
+        if error is None and (problem := writes.find_problem(is_parallel=self._attempt.is_parallel)):
+            raise BadStep(problem)
 
     def _save_result(self, name: str, result: object, decoder: ValueDecoder, duration_ms: int) -> StepPlan[Any]:
         """Returns the result as later attempts will get it."""

@@ -14,6 +14,7 @@ from leaseforge.common.times import Seconds
 from leaseforge.model.errors import BadInput, LeaseforgeError
 from leaseforge.model.job_request import NewJob, to_ms
 from leaseforge.model.steps import (
+    MAX_NAME_BYTES,
     MAX_QUESTION_BYTES,
     MAX_WAIT_MS,
     Child,
@@ -114,7 +115,7 @@ def signal(name: str, annotation: object, timeout: Seconds, signal_name: str | N
     annotation = Any if annotation is MISSING else annotation
     value_type = "" if annotation is Any else _MODULES.sub(r"\1", inspect.formatannotation(annotation))
     duration_ms = wait_ms(timeout, "timeout")
-    shape = write_shape(annotation, value_type)
+    shape = write_shape(annotation, truncate(value_type, MAX_NAME_BYTES))
     return Suspension(
         Wait(StepKind.SIGNAL, name, duration_ms, signal=signal_name, value_type=value_type, value_shape=shape)
     )

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
-from typing import Any, NoReturn
+from typing import Any, NoReturn, cast
 
 import msgspec
 
@@ -52,9 +52,10 @@ from leaseforge.steps.requests import (
     StepReply,
     StepRequest,
 )
+from leaseforge.tasks.context import Context, RunState
+from leaseforge.tasks.current import current_run, pool_thread, run_state, running_step
 from leaseforge.tasks.errors import StepExit
 from leaseforge.values.changed_types import ValueDecoder
-lazy from leaseforge.tasks.context import RunState
 
 _WAIT_FOR_ROOM_S = (15, 45)
 
@@ -105,7 +106,7 @@ class StepRunner(StepAttempt):
             decoder = results.signal_decoder(annotation)
             if signal is not None:
                 stored = (yield from self.load()).steps.get((StepKind.SIGNAL, name))
-                self.moved_items.check(name, stored.signal if stored else None, check_step_name(signal, "signal"))
+                self.check_item(name, stored.signal if stored else None, check_step_name(signal, "signal"))
             step = yield from self._wait(name, lambda: values.signal(name, annotation, timeout, signal))
             return (yield from self._read_signal(step, decoder))
 
@@ -118,7 +119,7 @@ class StepRunner(StepAttempt):
             suspension = values.approval(name, question, timeout)
             stored = (yield from self.load()).steps.get((StepKind.APPROVAL, name))
             asked = redact_and_cut(suspension.wait.question, MAX_QUESTION_BYTES)  # as Redis has it
-            self.moved_items.check(name, stored.question if stored else None, asked)
+            self.check_item(name, stored.question if stored else None, asked)
             step = yield from self._wait(name, lambda: suspension)
             if step.approval is None:
                 raise BadStep("has no stored decision: retry the job with `from_step`")
@@ -157,7 +158,7 @@ class StepRunner(StepAttempt):
     def _check_call(self, name: str, jobs: Sequence[NewJob], stored: StoredSteps) -> None:
         step = stored.steps.get((StepKind.CHILDREN, name))
         children = step.children if step else stored.earlier_children.get(name, ())
-        self.moved_items.check(name, children[0].digest if children else None, digest_jobs(jobs, children)[0])
+        self.check_item(name, children[0].digest if children else None, digest_jobs(jobs, children)[0])
 
     def _step[T](self, name: str, kind: StepKind, plan: Callable[[str], StepPlan[T]]) -> StepPlan[T]:
         """Checks what all kinds of step have in common. Parallel steps finish before an error is raised."""
@@ -283,6 +284,21 @@ class StepRunner(StepAttempt):
         """Ends the attempt, because the task tests an approval that it has not awaited."""
         raise self.exit(values.not_awaited(name, "approval"))
 
+    def find_part(self) -> str | None:
+        """Returns the step that the calling code works for, or "". None if it is discarded. Raises RuntimeError."""
+        if self.stored is None:  # the attempt has not reached a step
+            return ""
+        caller = pool_thread.caller
+        if caller is None and current_run() is None:
+            raise RuntimeError(
+                "this thread cannot emit, because its step is unknown. "
+                "Start it with Thread(..., context=contextvars.copy_context()), or use a ThreadPoolExecutor"
+            )
+        for step in (running_step.get(), caller and caller.step):
+            if isinstance(step, tuple) and step[0] is self.functions:
+                return None if step[1] in self.discarded_parts else str(step[1])
+        return ""
+
     def check_follow_up(self) -> None:
         """Ends the attempt if a step's function enqueues a follow-up job. A skipped step would lose that job."""
         self.functions.refuse_inside_step(
@@ -295,3 +311,8 @@ class StepRunner(StepAttempt):
         if self.stored is None or not self.stored.steps:
             return None
         return tuple(step.number for step in self.stored.steps.values() if self._reached.get(step.name) != step.kind)
+
+
+def open_runner(ctx: Context) -> StepRunner:
+    """Returns the runner of an attempt. The layer of tasks knows only its interface."""
+    return cast("StepRunner", run_state(ctx).open_steps())

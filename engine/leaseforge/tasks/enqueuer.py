@@ -1,22 +1,38 @@
 """The way from tasks to the default client, and the job that `task.enqueue` returns."""
 
-import os
-import sys
+from functools import cache
+from importlib import import_module
+from typing import Protocol
 
 from leaseforge.common.times import Seconds
-from leaseforge.model.hints import CELERY_RESULT_ATTRIBUTES, explain_missing_attributes
-from leaseforge.model.job_request import JobRef, Out
-lazy from leaseforge.client import default  # defining a task needs no client
-lazy from leaseforge.django.connections import note_inherited_transactions
+from leaseforge.model.hints import FOREIGN_RESULT_ATTRIBUTES, explain_missing_attributes
+from leaseforge.model.job_request import JobRef, NewJob, Out
 
 
-def _note_inherited_transactions() -> None:
-    """Defined here, because a program can fork before its first `enqueue` loads the other modules."""
-    if "django.db" in sys.modules:
-        note_inherited_transactions()
+class Enqueuer(Protocol):
+    """What tasks need from the default client. Clients know tasks, so tasks know only this."""
+
+    def enqueue[Result](self, job: NewJob[Result]) -> JobHandle[Result]:
+        """Stores a checked job, at once or at the commit of a transaction."""
+        ...
+
+    async def aenqueue[Result](self, job: NewJob[Result]) -> JobHandle[Result]:
+        """`enqueue` for asyncio."""
+        ...
+
+    def result[Result](self, job: JobRef[Result], timeout: Seconds | None) -> Result:
+        """Waits for a job's result."""
+        ...
+
+    async def aresult[Result](self, job: JobRef[Result], timeout: Seconds | None) -> Result:  # noqa: ASYNC109
+        """`result` for asyncio."""
+        ...
 
 
-os.register_at_fork(after_in_child=_note_inherited_transactions)
+@cache
+def default_enqueuer() -> Enqueuer:
+    """Loads the default client at its first use, because defining a task needs none."""
+    return import_module("leaseforge.client.default")
 
 
 class JobHandle(JobRef[Out]):
@@ -28,11 +44,11 @@ class JobHandle(JobRef[Out]):
         Raises JobFailed if the job is dead or cancelled, and TimeoutError after `timeout`. A timeout cancels nothing.
         A job that waits for Django's commit is stored first.
         """
-        return default.result(self, timeout)
+        return default_enqueuer().result(self, timeout)
 
     async def aresult(self, timeout: Seconds | None = None) -> Out:  # noqa: ASYNC109
         """`result` for asyncio."""
-        return await default.aresult(self, timeout)
+        return await default_enqueuer().aresult(self, timeout)
 
 
-explain_missing_attributes(JobHandle, CELERY_RESULT_ATTRIBUTES)
+explain_missing_attributes(JobHandle, FOREIGN_RESULT_ATTRIBUTES)

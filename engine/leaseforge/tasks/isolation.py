@@ -71,7 +71,7 @@ class Isolation:
     memory_mb: int | None = None
     cpu_s: int | None = None
     gets_sigterm: bool = False
-    """For Celery tasks: before the process is killed, SIGTERM raises SystemExit. Then the process is replaced."""
+    """For adapters: before the process is killed, SIGTERM raises SystemExit. Then the process is replaced."""
 
     def problems(self) -> list[str]:
         """Returns a message for each invalid limit, with the name of the argument of `@task`."""

@@ -1,4 +1,4 @@
-"""The jobs that wait in this process for a commit, with their handles. `django_transactions` decides when they end."""
+"""The jobs that wait in this process for a commit, with their handles. Their framework decides when they end."""
 
 import itertools
 import logging
@@ -57,7 +57,7 @@ class PendingJob:
         return True
 
     def drop(self) -> None:
-        """Forgets a job whose hook Django has not called. Django does not say whether it has committed."""
+        """Forgets a job whose commit hook was not called. That does not say whether it has committed."""
         if not self.take():
             return
         if self.has_row:

@@ -47,6 +47,10 @@ class _Entry(NamedTuple):
     job: NewJob
 
 
+type Relay = Callable[[Target], int | None]
+"""Blocks while it runs `Sender.relay` on a separate connection."""
+
+
 class Sender:
     """Sends rows in the order of their ids. A row that stays holds back only the later rows of its line.
 

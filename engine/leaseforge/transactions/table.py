@@ -1,4 +1,4 @@
-"""The table of pending jobs. Django and SQLAlchemy only supply the connection."""
+"""The table of pending jobs. A framework only supplies the connection."""
 
 import logging
 from abc import ABC, abstractmethod

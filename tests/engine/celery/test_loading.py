@@ -399,7 +399,7 @@ def test_senders_router_is_asked_once_for_the_task_of_another_application(app, c
 def test_options_take_the_types_that_an_earlier_release_took(app):
     task = app.task(name="lookup", throws=KeyError, isolate=True, soft_time_limit=timedelta(minutes=1))(lambda: None)
 
-    assert (task.leaseforge_task.expected_errors, task.caller.limits.soft) == ((KeyError,), 60)
+    assert (task.leaseforge_task.adapter.expected_errors, task.caller.limits.soft) == ((KeyError,), 60)
 
 
 def test_receiver_does_not_replace_the_id_of_a_call(app, client, invoice):

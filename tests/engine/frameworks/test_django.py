@@ -19,7 +19,7 @@ from django.utils.safestring import mark_safe
 from leaseforge import BadInput, Client, JobFailed, JobState, Schedule, Task, TaskError, Worker, task
 from leaseforge.client.default import redirect_to
 from leaseforge.django import Backend, task_job, task_options
-from leaseforge.django.adapter import Adapter
+from leaseforge.django.adapter import AdaptedTask
 from leaseforge.django.results import Payload
 from leaseforge.model.payload_shape import find_new_names, read_shape
 from leaseforge.testing import run_task
@@ -32,13 +32,13 @@ LAST_PAGE = {"page": 2, "then": None, "continues": False}
 @pytest.fixture(scope="session")
 def tasks() -> Any:
     settings.configure(
-        INSTALLED_APPS=["tests.engine.django_app"],
+        INSTALLED_APPS=["tests.engine.frameworks.django_app"],
         LOGGING_CONFIG=None,
         TIME_ZONE="Europe/Berlin",
         TASKS={"default": {"BACKEND": "leaseforge.django.Backend", "QUEUES": [], "OPTIONS": {"max_attempts": 2}}},
     )
     importlib.import_module("leaseforge.django.tasks")
-    return sys.modules["tests.engine.django_app.tasks"]
+    return sys.modules["tests.engine.frameworks.django_app.tasks"]
 
 
 @pytest.fixture(autouse=True)
@@ -163,7 +163,7 @@ def test_key_and_search_get_arguments_by_name(tasks: Any, backend: Backend, args
     [({"args": ["ada", "sales"]}, "sales"), ({"args": ["ada"], "kwargs": {"team": "sales"}}, "sales")],
 )
 def test_job_by_name_gets_its_key_from_either_kind_of_argument(tasks: Any, backend: Backend, payload, key) -> None:
-    task = Adapter(tasks.invite).task
+    task = AdaptedTask(tasks.invite).task
     backend.client.run(publish(task))
 
     job = backend.client.job(backend.client.enqueue(task.name, payload, cost=3))
@@ -177,7 +177,7 @@ def test_missing_argument_of_a_key_is_named(tasks: Any) -> None:
 
 
 def test_key_is_never_taken_from_an_argument_that_a_decorator_may_shift(tasks: Any, backend: Backend) -> None:
-    backend.client.run(publish(Adapter(tasks.sync).task))
+    backend.client.run(publish(AdaptedTask(tasks.sync).task))
 
     with pytest.raises(BadInput, match=r"unique needs `shop`.*by keyword"):
         tasks.sync.enqueue("acme", "t0p")
@@ -219,7 +219,7 @@ def test_wrong_task_option_is_rejected(tasks: Any, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(tasks.add.func, "__dict__", {})
 
     with pytest.raises(TaskError, match=message):
-        Adapter(task_options(**options)(tasks.add))
+        AdaptedTask(task_options(**options)(tasks.add))
 
 
 @pytest.mark.parametrize(
@@ -281,7 +281,7 @@ def test_hook_with_other_parameters_is_rejected(tasks: Any, monkeypatch: pytest.
     monkeypatch.setattr(tasks.add.func, "__dict__", {})
 
     with pytest.raises(TaskError, match="must take the same parameters"):
-        Adapter(task_options(on_failure=tasks.mark_failed)(tasks.add))
+        AdaptedTask(task_options(on_failure=tasks.mark_failed)(tasks.add))
 
 
 def test_job_has_the_options_of_its_task_and_backend(tasks: Any) -> None:
@@ -458,7 +458,7 @@ def test_new_arguments_never_reset_an_omitted_one(tasks, continues):
 
 
 def test_workers_learn_of_a_new_keyword_argument(tasks):
-    old, new = (read_shape(Adapter(each).task.list_schemas()) for each in (tasks.export, tasks.sync))
+    old, new = (read_shape(AdaptedTask(each).task.adapter.list_schemas()) for each in (tasks.export, tasks.sync))
 
     assert find_new_names({"kwargs": {"shop": "a", "token": "t"}}, old, new, with_defaults=False) == {"token"}
 
@@ -502,7 +502,7 @@ def test_constant_unique_key_that_names_an_argument_is_refused(tasks, monkeypatc
     monkeypatch.setattr("leaseforge.django.adapter.options_of", lambda _function: {"unique": "shop"})
 
     with pytest.raises(BadInput, match="write unique=lambda shop: shop"):
-        Adapter(tasks.export).task.create_job(Payload(["acme"]), {})
+        AdaptedTask(tasks.export).task.create_job(Payload(["acme"]), {})
 
 
 def test_constant_key_does_not_depend_on_the_signature_below_a_decorator(tasks):

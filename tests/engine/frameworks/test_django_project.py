@@ -63,10 +63,10 @@ with transaction.atomic():
 """
 RELAY = """
 from concurrent.futures import ThreadPoolExecutor
-from leaseforge.transactions.relays import list_relays
+from leaseforge.django.framework import Django
 from leaseforge.transactions.sender import Target
 from django.db import connection
-[(_, relay)] = list_relays()
+[(_, relay)] = Django().list_relays()
 ThreadPoolExecutor().submit(relay, Target("", None)).result()
 connection.ensure_connection()
 """

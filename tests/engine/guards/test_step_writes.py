@@ -14,7 +14,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
 from leaseforge import AsyncSteps, Client, Steps, Worker, task
-from leaseforge.guards.open_writes import _is_write
+from leaseforge.guards import open_writes
 from leaseforge.sqlalchemy import enqueue_on_commit
 from leaseforge.testing import run_task
 
@@ -286,4 +286,4 @@ print(run_task(place.job()).reason)
     ],
 )
 def test_statement_is_a_write(sql, is_write):
-    assert _is_write(sql) == is_write
+    assert open_writes.is_write(sql) == is_write

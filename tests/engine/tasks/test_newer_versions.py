@@ -61,7 +61,7 @@ class NewRefund(Refund, tag="refund"):
 
 def shape_of(created):
     created.prepare()
-    return read_shape(created.list_schemas())
+    return read_shape(created.adapter.list_schemas())
 
 
 def taking(annotation):

@@ -15,7 +15,6 @@ from leaseforge.model.errors import StoreUnavailable
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.sqlalchemy import relay_from
 from leaseforge.sqlalchemy.table import ConnectionTable, PoolTable, relay
-from leaseforge.transactions import relays
 from leaseforge.transactions.pending_jobs import prepare_job
 from leaseforge.transactions.rows import encode_rows
 from leaseforge.transactions.sender import Sender, Target
@@ -160,9 +159,11 @@ def test_relays_at_the_same_time_store_each_job_once_and_the_last_debounce_wins(
 @pytest.mark.anyio
 async def test_worker_reports_the_wait_and_logs_an_unreadable_database_once(engine, leave, client, monkeypatch):
     monkeypatch.setattr(pending_jobs_relay, "RELAY_EVERY_S", 0.01)
-    monkeypatch.setattr(relays, "_added", [])
+    relays = []
+    for module in ("api", "framework"):
+        monkeypatch.setattr(f"leaseforge.sqlalchemy.{module}.relays", relays)
     failures, metrics = [], WorkerMetrics()
-    relays.add_relay("broken", lambda _: failures.append(1) or 1 / 0)
+    relays.append(("broken", lambda _: failures.append(1) or 1 / 0))
     relay_from(engine)
     leave(note.job(1), age_s=90, redis=OTHER)
     exposition = Exposition(metrics, LoopHeartbeats(), lambda: Gauges(slots=1, degraded=False, lease_s=1))

@@ -17,8 +17,8 @@ from leaseforge.model.states import JobState, ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call
 from leaseforge_worker.claiming import loop as loop_module
-from leaseforge_worker.claiming.lookout import Lookout
 from leaseforge_worker.claiming.loop import LANES, ClaimLoop, take_batch
+from leaseforge_worker.claiming.poller import TokenPoller
 from leaseforge_worker.claiming.recorder import JobRecorder
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob
@@ -63,7 +63,7 @@ class ClaimHarness:
         )
         self.attempts = ManualAttempts(self.slots, self.started.append)
         self.settlements = SettlementQueues(self.jobs)
-        self.lookout = Lookout(store=self.store, slots=self.slots, wake=lambda queue: None, clock=self.clock)
+        self.poller = TokenPoller(store=self.store, slots=self.slots, wake=lambda queue: None, clock=self.clock)
         self.loop = self.add_loop(queues[0], self.store, first_sweep)
 
     def add_loop(self, queue: str, store: ScriptedStore, first_sweep: Call[SweepResult] | None = None) -> ClaimLoop:
@@ -73,7 +73,7 @@ class ClaimHarness:
             lease_ms=10_000,
             store=store,
             slots=self.slots,
-            lookout=self.lookout,
+            poller=self.poller,
             claimed_jobs=self.jobs,
             attempts=self.attempts,
             settlements=self.settlements,

@@ -9,7 +9,7 @@ import pytest
 from leaseforge.core.transitions.sweep.calls import SweepResult
 from leaseforge.features.workers.model import Registered, WorkerState
 from leaseforge.tasks.registry import Registry
-from leaseforge_worker.claiming.lookout import Lookout
+from leaseforge_worker.claiming.poller import TokenPoller
 from leaseforge_worker.claiming.wait import WakeupWaiter
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.settlements import SettlementQueues
@@ -134,9 +134,9 @@ class IdleWorker:
         slots.admit("default", [], reserved=slots.reserve("default"), more=0)
         slots.plan_next_claim()
         claim_due.clear()
-        lookout = Lookout(store=self.redis, slots=slots, wake=lambda queue: None, clock=self.clock)
+        poller = TokenPoller(store=self.redis, slots=slots, wake=lambda queue: None, clock=self.clock)
         waiter = WakeupWaiter(
-            store=self.redis, slots=slots, lookout=lookout, wake=lambda queue: None, monitor=self.monitor
+            store=self.redis, slots=slots, poller=poller, wake=lambda queue: None, monitor=self.monitor
         )
 
         async def turn() -> float:

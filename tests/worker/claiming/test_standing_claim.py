@@ -171,7 +171,7 @@ async def test_an_idle_worker_gets_the_urgent_jobs_before_busy_ones(store, redis
             workers[(await ended(store, job_id)).worker] += 1
         assert (await counts(store))["ready"] > 0
 
-    assert workers[idle.run_id] >= 18  # a look can find a token between two of its waits
+    assert workers[idle.run_id] >= 18  # a poll can find a token between two of its waits
 
 
 async def test_a_worker_with_max_jobs_claims_no_more(store, redis_url):

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge_worker.claiming.lookout import Lookout
+from leaseforge_worker.claiming.poller import TokenPoller
 from leaseforge_worker.claiming.wait import WakeupWaiter
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.monitoring.monitor import Monitor
@@ -51,9 +51,9 @@ class WaiterHarness:
             self.slots.add_queue(queue, wakeup)
         self.woken: list[str] = []
         self.monitor = Monitor()
-        lookout = Lookout(store=self.store, slots=self.slots, wake=self.woken.append, clock=self.monitor.clock)
+        poller = TokenPoller(store=self.store, slots=self.slots, wake=self.woken.append, clock=self.monitor.clock)
         self.waiter = WakeupWaiter(
-            store=self.store, slots=self.slots, lookout=lookout, wake=self.woken.append, monitor=self.monitor
+            store=self.store, slots=self.slots, poller=poller, wake=self.woken.append, monitor=self.monitor
         )
 
     def found_empty(self, *names: str) -> None:

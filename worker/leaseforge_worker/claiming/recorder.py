@@ -10,11 +10,11 @@ from leaseforge.common.redaction import redact_and_cut
 from leaseforge.core.transitions.claim.exchange import ExchangeResult
 from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
 from leaseforge.core.transitions.sweep.calls import PoisonJob
-from leaseforge.django.connections import with_connections
 from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_RECOVERIES, MAX_TRACEBACK_BYTES
 from leaseforge.model.records import TracedTransition
 from leaseforge.model.states import JobState, ResultCode
 from leaseforge.observability import log_events
+from leaseforge.tasks.frameworks import wrap_for_thread
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.dead_jobs import DeadJobReporter
 from leaseforge_worker.claiming.job_lines import JobLines
@@ -114,8 +114,9 @@ class JobRecorder:
             has_values = job.variables is not None and not job.isolated  # its handler has run in these variables
             claim = None if has_values else job.claim
             self.dead_jobs.report(job.log_fields, settlement, job.error, job.variables, claim)
-            if settlement.outcome is Outcome.CRASH and (task := self._tasks.get(job.claim.type)) and task.report_crash:
-                report = with_connections(task.report_crash)
+            task = self._tasks.get(job.claim.type)
+            if settlement.outcome is Outcome.CRASH and task and task.adapter.report_crash:
+                report = wrap_for_thread(task.adapter.report_crash)
                 arguments = (job.claim.id, job.claim.payload, settlement.error_message)
                 self.dead_jobs.submit(partial(report, *arguments), claim=claim)
         if self._lines is not None:

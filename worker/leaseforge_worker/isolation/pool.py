@@ -19,6 +19,7 @@ from leaseforge.tasks.registry import Registry
 from leaseforge_worker.isolation.process import NOT_STARTED, Crashed, End, NotStarted, TaskProcess, what_killed
 from leaseforge_worker.isolation.protocol import (
     Begin,
+    Continued,
     Exit,
     FromChild,
     InterruptRun,
@@ -368,7 +369,7 @@ class ChildPool:
                 job.open_checks().warn(mistake)
             case StepCall(number, request):
                 self._send_step(job, request, lambda reply: child.send(StepAnswer(number, reply)))
-            case Returned() | Suspended() | Raised():
+            case Returned() | Continued() | Suspended() | Raised():
                 if message.must_replace:
                     self._shut_down(child, "it cannot run another job")
                 else:

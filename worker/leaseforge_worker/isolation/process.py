@@ -19,11 +19,9 @@ from leaseforge_worker.isolation.protocol import (
     READ_BYTES,
     BadFrame,
     Begin,
+    Ended,
     FrameReader,
     FromChild,
-    Raised,
-    Returned,
-    Suspended,
     ToListener,
     ToMainThread,
     decode_from_child,
@@ -224,7 +222,7 @@ class NotStarted:
     failure: Failure
 
 
-End = Returned | Suspended | Raised | Crashed | NotStarted
+End = Ended | Crashed | NotStarted
 
 
 def what_killed(process: TaskProcess | None, isolation: Isolation) -> Failure:

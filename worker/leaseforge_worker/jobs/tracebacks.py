@@ -21,12 +21,16 @@ _cached_stacks: dict[tuple[object, ...], str] = {}
 def format_traceback(error: BaseException) -> str:
     """Formats the error and its causes, without the frames that called the task. Never raises."""
     stack = error.__traceback__.tb_next if error.__traceback__ else None
-    while stack and stack.tb_next and stack.tb_frame.f_globals.get("__package__") == "leaseforge.tasks":
+    while stack and stack.tb_next and _only_calls_task(stack.tb_frame.f_globals):
         stack = stack.tb_next
     try:
         return _format_chain(error, stack) or "".join(_summarise(error, stack, _MAX_FRAMES).format())
     except Exception as broken:
         return f"(its traceback cannot be written: {type(broken).__name__})"
+
+
+def _only_calls_task(module: dict[str, object]) -> bool:
+    return module.get("__package__") in ("leaseforge.tasks", "leaseforge.steps") or "HIDE_IN_TRACEBACKS" in module
 
 
 def _summarise(error: BaseException, stack: TracebackType | None, frames: int) -> TracebackException:

@@ -7,8 +7,8 @@ import structlog
 
 from leaseforge.observability import log_events
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transactions.relays import Relay, list_relays
-from leaseforge.transactions.sender import RELAY_EVERY_S, Target
+from leaseforge.tasks.frameworks import list_frameworks
+from leaseforge.transactions.sender import RELAY_EVERY_S, Relay, Target
 from leaseforge_worker.monitoring.metrics import WorkerMetrics
 
 log = structlog.get_logger()
@@ -27,7 +27,8 @@ class PendingJobsRelay:
         """Runs until it is cancelled. It has no heartbeat, because a slow database must not restart the worker."""
         while True:
             await asyncio.sleep(RELAY_EVERY_S)
-            for number, (database, relay) in enumerate(list_relays()):
+            relays = [each for framework in list_frameworks() for each in framework.list_relays()]
+            for number, (database, relay) in enumerate(relays):
                 if number not in self._threads or not self._threads[number].is_alive():
                     arguments = number, database, relay
                     self._threads[number] = threading.Thread(None, self._send, "relay", arguments, daemon=True)

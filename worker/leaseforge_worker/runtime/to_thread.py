@@ -7,7 +7,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import ContextVar, copy_context
 from typing import Any
 
-from leaseforge.django.connections import with_connections
+from leaseforge.tasks.frameworks import wrap_for_thread
 from leaseforge_worker.jobs.job import ClaimedJob
 
 running_job: ContextVar[ClaimedJob | None] = ContextVar("running_job", default=None)
@@ -27,7 +27,7 @@ class ToThreadPool(ThreadPoolExecutor):
 
     def submit[T](self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         """Runs the function in a copy of the caller's context variables. The thread's own would reach the next job."""
-        job, fn = running_job.get(), with_connections(fn)
+        job, fn = running_job.get(), wrap_for_thread(fn)
         if job is None:
             return super().submit(copy_context().run, fn, *args, **kwargs)
         thread_ids: list[int] = []

@@ -37,7 +37,7 @@ _OPTIONAL_FIELDS: dict[bytes, tuple[str, Callable[[bytes], Any]]] = {
     b"key_limit": ("has_key_limit", bool),
     b"expires_in": ("expires_in_ms", int_or_zero),
 }
-"""For each optional field of claim/lib/claim_reply.lua: the attribute of `Claim`, and the function that reads its value."""
+"""For each optional field of lib/claim_reply.lua: the attribute of `Claim`, and the function that reads its value."""
 
 
 def read_claim(queue: str, row: Sequence[Any]) -> Claim:

@@ -26,6 +26,7 @@ from leaseforge.model.options import OPTIONS
 from leaseforge.model.states import ResultCode
 from leaseforge.model.validation import JSON, check_job
 from leaseforge.observability import tracing
+from leaseforge.observability.tracing_provider import has_provider
 from leaseforge.store.call import Arg, Call, Plan, ReplicaWait, replicated, script_call
 from leaseforge.values.payloads import to_plain_date
 
@@ -254,7 +255,7 @@ def enqueue_job(job: NewJob) -> Plan[Enqueued]:
     Raises IdempotencyConflict, StoreFull or StoreUnavailable. After StoreUnavailable the job may or may not be stored.
     Repeat the request with the same idempotency key: it is stored once.
     """
-    if job.durability is Durability.JOURNAL or tracing.is_traced(job, with_provider=tracing.has_provider()):
+    if job.durability is Durability.JOURNAL or tracing.is_traced(job, with_provider=has_provider()):
         [enqueued] = yield from enqueue_checked_jobs([job])
     else:
         [enqueued] = (yield from store_jobs(job.queue, [job])).jobs

@@ -1,4 +1,4 @@
-"""Looks for the wake tokens of empty queues while the worker claims from another one."""
+"""Polls for the wake tokens of empty queues while the worker claims from another one."""
 
 import asyncio
 import math
@@ -14,24 +14,24 @@ from leaseforge_worker.running.slots import Slots
 FRESH_S = 0.005
 """A queue that was seen without work counts as empty for this long."""
 FRESH_BEHIND_BATCHES_S = 0.02
-"""The same while whole batches are claimed ahead. A new job waits for those, so more looks would gain little."""
+"""The same while whole batches are claimed ahead. A new job waits for those, so more polls would gain little."""
 FRESH_PER_RIVAL_S = 0.0001
-"""A look reads each queue, so with many queues it must be rarer."""
+"""A poll reads each queue, so with many queues it must be rarer."""
 FRESH_PER_CLUSTER_RIVAL_S = 0.002
-"""The same in a cluster, where a look sends two commands for each queue."""
+"""The same in a cluster, where a poll sends two commands for each queue."""
 PATIENCE_S = 0.1
-"""Claims wait this long for a look. So a cluster node that hangs does not stop the queues of other nodes."""
+"""Claims wait this long for a poll. So a cluster node that hangs does not stop the queues of other nodes."""
 RECENT_ROUND_TRIPS = 3
 _YOUNG_WAIT_S = 0.02
 _LONGEST_PAUSE_S = 2.0
 
 
-class Lookout:
+class TokenPoller:
     """Takes the tokens of the queues that a claim would pass over.
 
     `wake` is called with each queue that had one, and with the number of its ready jobs.
     It takes them only while the worker has room, so a full worker keeps no token from an idle one.
-    A queue was *seen* when Redis last answered a look, a wait or a call for it.
+    A queue was *seen* when Redis last answered a poll, a wait or a call for it.
     """
 
     def __init__(self, *, store: Store, slots: Slots, wake: Callable[[str, int], None], clock: Clock) -> None:
@@ -42,26 +42,26 @@ class Lookout:
         self._seen_at: dict[str, float] = {}
         self._watched_since: dict[str, float] = {}
         self._asked: list[str] = []
-        """The queues of the look under way."""
+        """The queues of the poll under way."""
         self._due = asyncio.Event()
         self._answered = asyncio.Event()
         self._asked_at = 0.0
         self._passed: set[str] = set()
-        """The queues that have claimed during that look."""
+        """The queues that have claimed during that poll."""
 
     def note_claim(self, queue: str) -> bool:
-        """A claim from `queue` leaves now. Returns whether it needs a look, and starts one."""
-        if is_due := self._request_look_if_due(queue) is not None:
+        """A claim from `queue` leaves now. Returns whether it needs a poll, and starts one."""
+        if is_due := self._request_poll_if_due(queue) is not None:
             self._passed.add(queue)
         return is_due
 
-    async def wait_for_look(self, queue: str) -> None:
-        """Waits for a look before a claim from `queue`, unless one claim may leave during the look.
+    async def wait_for_poll(self, queue: str) -> None:
+        """Waits for a poll before a claim from `queue`, unless one claim may leave during the poll.
 
-        Short jobs would leave their slots idle too often. And if the last answer is recent, each look could find
+        Short jobs would leave their slots idle too often. And if the last answer is recent, each poll could find
         another job of a trickle, so that the claim never leaves.
         """
-        if (age_s := self._request_look_if_due(queue)) is None:
+        if (age_s := self._request_poll_if_due(queue)) is None:
             return
         is_recent = age_s < RECENT_ROUND_TRIPS * self._slots.round_trip_s
         if queue not in self._passed and (is_recent or self._slots.has_short_jobs(queue)):
@@ -77,7 +77,7 @@ class Lookout:
 
     @contextmanager
     def watching(self, queues: Sequence[str]) -> Iterator[None]:
-        """The worker blocks on the tokens of these queues, so they need no look."""
+        """The worker blocks on the tokens of these queues, so they need no poll."""
         self._watched_since.update(dict.fromkeys(queues, self._clock()))
         try:
             yield
@@ -88,7 +88,7 @@ class Lookout:
                 self._watched_since.pop(queue, None)
 
     async def run(self) -> None:
-        """Sends one look at a time, until cancelled."""
+        """Sends one poll at a time, until cancelled."""
         delays = RetryDelays(first_s=0.05, longest_s=_LONGEST_PAUSE_S)
         while True:
             await self._due.wait()
@@ -102,8 +102,8 @@ class Lookout:
             self._asked = []
             self._due.clear()
 
-    def _request_look_if_due(self, queue: str) -> float | None:
-        """Starts a look if a claim from `queue` needs one, and returns the age of the oldest answer. Otherwise None."""
+    def _request_poll_if_due(self, queue: str) -> float | None:
+        """Starts a poll if a claim from `queue` needs one, and returns the age of the oldest answer. Otherwise None."""
         if not (rivals := self._slots.passed_over_by(queue)):
             return None
         now = self._clock()

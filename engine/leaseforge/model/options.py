@@ -45,7 +45,7 @@ class Option:
     needs: str = ""
     """The option without which it has no meaning."""
     stored: str = ""
-    """Its name for the enqueue script, if that takes the value as it is. `_extra` in enqueue.py packs the others."""
+    """Its name for the enqueue script, if that takes the value as it is. `_extra` in enqueue/calls.py packs others."""
 
 
 def _table(**rows: Option) -> frozendict[str, Option]:

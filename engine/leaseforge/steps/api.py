@@ -1,4 +1,4 @@
-"""Steps for task authors. `step_runner` has the rules, and the two classes here carry out what it yields."""
+"""Steps for task authors. `runner` has the rules, and the two classes here carry out what it yields."""
 
 # ruff: noqa: ASYNC109 -- Redis watches the timeout of a wait, which outlasts the coroutine
 

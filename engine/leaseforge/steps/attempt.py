@@ -29,12 +29,12 @@ from leaseforge.model.steps import (
     StepKind,
     StoredSteps,
 )
-from leaseforge.steps import outcomes as values
-from leaseforge.steps.outcomes import BadStep, Suspension
+from leaseforge.steps import waits
 from leaseforge.steps.parallel import ParallelSteps, is_branch_cancelled
 from leaseforge.steps.replay_log import ReplayLog
 from leaseforge.steps.requests import Deliver, LoadSteps, SaveStep, StepReply, StepRequest
 from leaseforge.steps.results import UnstoredResult, unstored_result
+from leaseforge.steps.waits import BadStep, Suspension
 from leaseforge.tasks.context import RunState
 from leaseforge.tasks.errors import StepExit
 from leaseforge.values.changed_types import ChangedValue
@@ -154,7 +154,7 @@ class StepAttempt:
         while self.cancelled_steps:
             # It stays listed until it is stored, so that a parallel step does not start before.
             name = self.cancelled_steps[0]
-            yield from self.save(SaveStep(name, error=values.CANCELLED))
+            yield from self.save(SaveStep(name, error=waits.CANCELLED))
             self.cancelled_steps = [other for other in self.cancelled_steps if other != name]
 
     # Calls to Redis
@@ -206,7 +206,7 @@ class StepAttempt:
         """Returns a placeholder for the value of a step. Its first use makes the job dead. See `unstored_result`."""
 
         def refuse() -> NoReturn:
-            raise self.exit(values.bad_step(name, BadStep(problem)))
+            raise self.exit(waits.bad_step(name, BadStep(problem)))
 
         return unstored_result(name, problem, refuse, changed)
 
@@ -233,7 +233,7 @@ class StepAttempt:
         """Call it when the task reports its work as done. A step without `await` then becomes the attempt's end."""
         self._close_unawaited()
         if self._unawaited and self.end is None and not (self.is_stopped or self.is_postponed):
-            self.end = values.not_awaited(self._unawaited[0].step, self._unawaited[0].method)
+            self.end = waits.not_awaited(self._unawaited[0].step, self._unawaited[0].method)
 
     def _close_unawaited(self) -> None:
         """A call whose asyncio task was cancelled is given up on purpose."""

@@ -13,7 +13,7 @@ from typing import Any
 
 from leaseforge.model.job_request import NewJob
 from leaseforge.model.steps import MAX_CHILD_KEY_BYTES, MAX_CHILDREN, Child, ChildKey
-from leaseforge.steps.outcomes import BadStep
+from leaseforge.steps.waits import BadStep
 from leaseforge.values import payloads
 
 

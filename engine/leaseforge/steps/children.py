@@ -32,8 +32,8 @@ from leaseforge.steps.child_matching import (
     match_children,
     match_equal_jobs,
 )
-from leaseforge.steps.outcomes import BadStep, Suspension, step_failed, wait_ms
 from leaseforge.steps.results import read_stored
+from leaseforge.steps.waits import BadStep, Suspension, step_failed, wait_ms
 from leaseforge.tasks.context import as_follow_up
 from leaseforge.tasks.current import current_context, inherit_in_attempt
 from leaseforge.tasks.definition import DEFINED_TASKS, AnyTask

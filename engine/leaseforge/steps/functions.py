@@ -19,11 +19,10 @@ from leaseforge.model.steps import (
     StoredSteps,
 )
 from leaseforge.observability import tracing
-from leaseforge.steps import outcomes as values
-from leaseforge.steps import results
+from leaseforge.steps import results, waits
 from leaseforge.steps.attempt import StepAttempt, StepPlan
-from leaseforge.steps.outcomes import BadStep
 from leaseforge.steps.requests import SaveStep
+from leaseforge.steps.waits import BadStep
 from leaseforge.tasks.current import running_step
 from leaseforge.tasks.errors import StepExit, deciding_errors
 from leaseforge.values.changed_types import ValueDecoder
@@ -88,9 +87,9 @@ class StepFunctions:
     def _replay(self, step: Step, decoder: ValueDecoder) -> StepPlan[Any]:
         if step.error is None:
             return self._decode_result(step.name, step.value, step.changed_types, decoder)
-        if step.error == values.CANCELLED:
+        if step.error == waits.CANCELLED:
             yield _CANCELLED_PAUSE_S
-        raise values.step_failed(step.name, step.error)
+        raise waits.step_failed(step.name, step.error)
 
     def _call(self, name: str, call: partial[Any]) -> StepPlan[tuple[Any, Exception | StepExit | None]]:
         self._attempt.start_part(name)
@@ -158,7 +157,7 @@ class StepFunctions:
             yield None  # the stored failures reach the task first
             raise self._attempt.postpone()
         self._parallel.mark_branch_failed()
-        return values.step_failed(name, self._failed[name])
+        return waits.step_failed(name, self._failed[name])
 
     def _save_final_failures(self, first: Exception) -> StepPlan[None]:
         """Stores them as the newest steps, the first one last. If there is none, the attempt fails with `first`."""
@@ -198,4 +197,4 @@ class StepFunctions:
         owner, name = running_step.get() or (None, "")
         if owner is self:
             self._refused.add(name)
-            raise self._attempt.exit(values.bad_step(name, BadStep(problem)))
+            raise self._attempt.exit(waits.bad_step(name, BadStep(problem)))

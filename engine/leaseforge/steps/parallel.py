@@ -9,7 +9,7 @@ from typing import Any
 class ParallelSteps:
     """Counts the running steps, and lets one failed step at a time decide how the attempt goes on.
 
-    The generators are parts of plans: see `step_attempt`.
+    The generators are parts of plans: see `attempt`.
     """
 
     def __init__(self) -> None:

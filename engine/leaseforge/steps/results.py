@@ -10,7 +10,7 @@ from typing import Any, NoReturn, get_args, get_origin
 from leaseforge.common.text import truncate
 from leaseforge.model.retry_policy import Continue
 from leaseforge.model.steps import MAX_VALUE_BYTES
-from leaseforge.steps.outcomes import BadStep
+from leaseforge.steps.waits import BadStep
 from leaseforge.tasks.definition import AnyTask, Task
 from leaseforge.tasks.enqueuer import JobHandle
 from leaseforge.tasks.errors import StepExit

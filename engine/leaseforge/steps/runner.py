@@ -36,12 +36,10 @@ from leaseforge.model.steps import (
     check_step_name,
 )
 from leaseforge.steps import children as step_children
-from leaseforge.steps import outcomes as values
-from leaseforge.steps import results
+from leaseforge.steps import results, waits
 from leaseforge.steps.attempt import StepAttempt, StepPlan
 from leaseforge.steps.child_matching import digest_jobs, list_jobs
 from leaseforge.steps.functions import StepFunctions
-from leaseforge.steps.outcomes import BadStep, Suspension
 from leaseforge.steps.parallel import is_branch_cancelled
 from leaseforge.steps.requests import (
     CheckRoom,
@@ -52,6 +50,7 @@ from leaseforge.steps.requests import (
     StepReply,
     StepRequest,
 )
+from leaseforge.steps.waits import BadStep, Suspension
 from leaseforge.tasks.context import Context, RunState
 from leaseforge.tasks.current import current_run, pool_thread, run_state, running_step
 from leaseforge.tasks.errors import StepExit
@@ -87,15 +86,13 @@ class StepRunner(StepAttempt):
 
     def run(self, name: str, function: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> StepPlan[Any]:
         """See Steps.run."""
-        return self._step(
-            name, StepKind.RUN, lambda name: self.functions.run(name, values.bind(function, args, kwargs))
-        )
+        return self._step(name, StepKind.RUN, lambda name: self.functions.run(name, waits.bind(function, args, kwargs)))
 
     def sleep(self, name: str, duration: Seconds | None, until: datetime | None) -> StepPlan[None]:
         """See Steps.sleep."""
 
         def plan(name: str) -> StepPlan[None]:
-            yield from self._wait(name, lambda: values.sleep(name, duration, until))
+            yield from self._wait(name, lambda: waits.sleep(name, duration, until))
 
         return self._step(name, StepKind.SLEEP, plan)
 
@@ -107,7 +104,7 @@ class StepRunner(StepAttempt):
             if signal is not None:
                 stored = (yield from self.load()).steps.get((StepKind.SIGNAL, name))
                 self.check_item(name, stored.signal if stored else None, check_step_name(signal, "signal"))
-            step = yield from self._wait(name, lambda: values.signal(name, annotation, timeout, signal))
+            step = yield from self._wait(name, lambda: waits.signal(name, annotation, timeout, signal))
             return (yield from self._read_signal(step, decoder))
 
         return self._step(name, StepKind.SIGNAL, plan)
@@ -116,7 +113,7 @@ class StepRunner(StepAttempt):
         """See Steps.approval."""
 
         def plan(name: str) -> StepPlan[Approval]:
-            suspension = values.approval(name, question, timeout)
+            suspension = waits.approval(name, question, timeout)
             stored = (yield from self.load()).steps.get((StepKind.APPROVAL, name))
             asked = redact_and_cut(suspension.wait.question, MAX_QUESTION_BYTES)  # as Redis has it
             self.check_item(name, stored.question if stored else None, asked)
@@ -167,7 +164,7 @@ class StepRunner(StepAttempt):
                 self.check_end()
                 if self.is_cancelled or self.has_task_ended:
                     raise self.stop()
-                name = values.check_name(name)
+                name = waits.check_name(name)
                 if name in self._reached:
                     raise BadStep(
                         "is used twice: in a loop, put the item into the name. Use a counter only for pages and turns"
@@ -181,7 +178,7 @@ class StepRunner(StepAttempt):
                 finally:
                     self._is_waiting = False
             except (BadStep, BadInput) as error:
-                raise self.exit(values.bad_step(name, error)) from None
+                raise self.exit(waits.bad_step(name, error)) from None
         except StepFailed:
             if not is_branch_cancelled():  # the task gets a stored failure now, as it will in later attempts
                 yield from self.parallel.wait_for_others()
@@ -282,7 +279,7 @@ class StepRunner(StepAttempt):
 
     def refuse_unawaited(self, name: str) -> NoReturn:
         """Ends the attempt, because the task tests an approval that it has not awaited."""
-        raise self.exit(values.not_awaited(name, "approval"))
+        raise self.exit(waits.not_awaited(name, "approval"))
 
     def find_part(self) -> str | None:
         """Returns the step that the calling code works for, or "". None if it is discarded. Raises RuntimeError."""

@@ -14,7 +14,7 @@ import pytest
 
 from leaseforge.model.errors import BadInput
 from leaseforge.model.steps import Step, StepKind, StepState
-from leaseforge.steps import outcomes as step_values
+from leaseforge.steps import waits
 from leaseforge.values import payloads
 from leaseforge_console.steps.signals import describe_field, read_signal
 
@@ -65,7 +65,7 @@ class Person(pydantic.BaseModel):
 
 def wait_for(annotation, *, has_shape=True):
     """The step that a worker stores. Earlier releases store no shape."""
-    wait = step_values.signal("paid", annotation, 1, None).wait
+    wait = waits.signal("paid", annotation, 1, None).wait
     shape = wait.value_shape if has_shape else ""
     return Step(
         1, StepKind.SIGNAL, "paid", StepState.WAITING, datetime.now(UTC), value_type=wait.value_type, value_shape=shape

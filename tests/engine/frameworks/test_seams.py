@@ -43,8 +43,8 @@ def test_an_older_django_runs_plain_tasks_and_refuses_the_backend():
 @pytest.mark.parametrize(
     ("module", "kind", "path"),
     [
-        ("leaseforge.tasks.step_values.", "BadStep", "leaseforge.steps.outcomes.BadStep"),
-        ("leaseforge.tasks.step_values.", "StepCancelled", "leaseforge.steps.outcomes.StepCancelled"),
+        ("leaseforge.tasks.step_values.", "BadStep", "leaseforge.steps.waits.BadStep"),
+        ("leaseforge.tasks.step_values.", "StepCancelled", "leaseforge.steps.waits.StepCancelled"),
         ("leaseforge.tasks.step_values.", "StepExit", "leaseforge.tasks.errors.StepExit"),
         ("leaseforge.model.changed_types.", "ChangedValue", "leaseforge.values.changed_types.ChangedValue"),
     ],

@@ -13,8 +13,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from leaseforge import BadInput, JobRef, JobState, PermanentFailure, StepFailed, StepTimeout, current_context
-from leaseforge.steps import outcomes as step_values
 from leaseforge.steps import requests as step_requests
+from leaseforge.steps import waits
 from leaseforge.testing.memory_steps import MemorySteps
 from tests.engine.steps.test_step_rules import double, gather, names, pay, run, slowly, task_group
 
@@ -335,7 +335,7 @@ def test_step_that_a_deploy_turns_into_a_child_does_not_run_again():
     [(Any, ""), (dict[str, Order | None], "dict[str, Order | None]"), (Literal["order.paid"], "Literal['order.paid']")],
 )
 def test_wait_names_its_type_without_modules(annotation, name):
-    assert step_values.signal("paid", annotation, 1, None).wait.value_type == name
+    assert waits.signal("paid", annotation, 1, None).wait.value_type == name
 
 
 @pytest.mark.parametrize(

@@ -1,12 +1,14 @@
 """The examples of the reference run as printed, and do what their comments and tables say."""
 
+import json
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import UTC, datetime
+from decimal import Decimal
 
 import pytest
 
-from leaseforge import Client, JobState, Schedule, Steps, Worker, task
+from leaseforge import BadInput, Client, JobState, Schedule, Steps, TaskError, Worker, task
 from leaseforge.client.default import redirect_to
 from leaseforge.testing import run_task
 from tests.support.docs import ROOT, run_python, sources
@@ -25,6 +27,46 @@ def test_task_rules():
     assert run_task(page["rename"].job(7, "Ada")).state is JobState.COMPLETED
     assert run_task(page["greet"].job()).result == "Hello, world"
     assert run_task(page["update_user"].job(page["Changes"](name="Ada"))).result == {"name": "Ada"}
+
+
+def test_job_by_name_of_the_task_rules_gets_the_options_of_its_task(client):
+    page = run_python("reference/tasks.md")
+
+    with Worker([page["reindex"]]):
+        client.pause("search")
+        page["request_reindex"](client)
+        with pytest.raises(BadInput, match="unique"):
+            client.enqueue("reindex", {"shop": "Acme"})
+
+    assert [(job.queue, job.key) for job in client.jobs("type:reindex")] == [("search", "Acme")]
+    assert not page["reindex"].enqueue("ACME").created
+
+
+def test_decimal_of_the_task_rules_needs_its_annotation(client):
+    page = run_python("reference/tasks.md")
+    invoice = {"total": Decimal("9.90")}
+
+    @task
+    def unannotated():
+        return invoice
+
+    annotated_job, unannotated_job = page["book"].enqueue(invoice, {"note": "paid"}), unannotated.enqueue()
+    Worker([page["book"], unannotated]).run_until_idle()
+
+    assert annotated_job.result(timeout=5) == invoice
+    with pytest.raises(TaskError):
+        unannotated_job.result(timeout=5)
+    with pytest.raises(BadInput, match="fee"):
+        page["book_twice"]()
+
+
+def test_retries_of_the_task_rules():
+    page = run_python("reference/tasks.md")
+
+    switched = run_task(page["send_sms"].job("555"))
+
+    assert (switched.retry_in, json.loads(switched.next_payload)) == (30, {"number": "555", "provider": "backup"})
+    assert run_task(page["try_sms"].job("555")).state is JobState.RETRYING
 
 
 @pytest.mark.slow
@@ -56,6 +98,30 @@ def test_step_rules(client, capsys):
     assert ended["ship"].attempts == 3
     printed = [line for line in capsys.readouterr().out.splitlines() if line in ("leaving", "released")]
     assert printed == ["leaving", "leaving", "released"]
+
+
+def test_loop_of_the_step_rules_charges_each_customer_once():
+    page, unpaid, charged = run_python("reference/steps.md"), ["ada", "ben"], []
+
+    def charge(customer: str) -> None:
+        unpaid.remove(customer)
+        charged.append(customer)
+
+    page.update(find_unpaid=unpaid.copy, charge=charge)
+
+    assert (run_task(page["charge_all"].job()).state, charged) == (JobState.COMPLETED, ["ada", "ben"])
+
+
+def test_children_of_the_step_rules(client):
+    page = run_python("reference/steps.md")
+    names = ["invert_all", "render_list", "render_dict"]
+    inverted, by_list, by_dict = (page[name].enqueue() for name in names)
+
+    Worker([page[name] for name in [*names, "invert", "render"]]).run_until_idle()
+
+    assert inverted.result(timeout=5) == [0.5, None]
+    assert client.job(by_list).reason == "bad_step"
+    assert by_dict.result(timeout=5) == {1: 1, 2: 2}
 
 
 @pytest.mark.slow

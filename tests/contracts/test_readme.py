@@ -26,6 +26,7 @@ from tests.support.programs import find_program
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
+CONCEPTS = (ROOT / "docs" / "concepts.md").read_text(encoding="utf-8")
 DEMO = (ROOT / "docs" / "operations/demo.md").read_text(encoding="utf-8")
 
 pytestmark = pytest.mark.timeout(240)
@@ -70,7 +71,7 @@ def test_the_demo_works_as_printed(
 
 
 def test_the_first_task_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, redis_url: str, capsys) -> None:
-    source, _ = blocks(README, "python")
+    [source] = blocks(README, "python")
     file = tmp_path / "mail.py"
     file.write_text(source)
     monkeypatch.setenv("LEASEFORGE_REDIS_URL", redis_url)
@@ -101,16 +102,14 @@ def test_the_http_example_enqueues_reads_and_pauses(api_server, tmp_path: Path) 
 
 
 def test_the_first_workflow_runs_and_obeys_a_pause(monkeypatch: pytest.MonkeyPatch, redis_url: str, capsys) -> None:
-    mail, onboarding = ModuleType("mail"), ModuleType("onboarding")
-    monkeypatch.setitem(sys.modules, "mail", mail)
-    for module, source in zip((mail, onboarding), blocks(README, "python"), strict=True):
-        exec(source, vars(module))
+    onboarding = ModuleType("onboarding")
+    monkeypatch.setitem(sys.modules, "onboarding", onboarding)
+    [source] = blocks(CONCEPTS, "python")
+    exec(source, vars(onboarding))
     names = {"onboard": onboarding.onboard, "leaseforge": leaseforge}
-    enqueue, send_signal = re.findall(r"`(job = .*?|leaseforge\.default_client.*?)`", README)
-    [module] = re.findall(r"Restart with `leaseforge dev (\w+)`", README)
-    monkeypatch.setitem(sys.modules, module, onboarding)
+    enqueue, send_signal = re.findall(r"`(job = .*?|leaseforge\.default_client.*?)`", CONCEPTS)
 
-    with redirect_to(redis_url), Client() as client, Worker(load_tasks([module])) as worker:
+    with redirect_to(redis_url), Client() as client, Worker(load_tasks(["onboarding"])) as worker:
         client.set_limits("mail", max_running=1)  # creates the queue, which the worker may not have reported yet
         client.pause("mail")
         exec(enqueue, names)
@@ -139,14 +138,14 @@ def test_the_speed_figures_are_those_of_the_performance_page() -> None:
         ]
 
     page = (ROOT / "docs/reference/performance.md").read_text("utf-8")
-    measured, shipped = rates(page, "## Beside other queues"), rates(page, "## With `appendfsync always`")
+    shown = rates(README, "## Speed")
 
-    for shown, row, synced in zip(rates(README, "## Speed"), measured, shipped, strict=True):
-        assert shown == row | {"Leaseforge, shipped Redis": synced["Leaseforge"]}
+    assert len(shown) == 3
+    assert shown == rates(page, "## Beside other queues")
 
 
-def test_each_claim_of_right_by_default_names_its_tests() -> None:
-    claims = README.split("## Right by default")[1].split("\n## ")[0].split("\n- ")[1:]
+def test_each_reason_to_choose_us_names_its_tests() -> None:
+    claims = README.split("## Why Leaseforge")[1].split("\n## ")[0].split("\n- ")[1:]
 
     assert claims
     for claim in claims:

@@ -124,7 +124,7 @@ def set_roles(username: str, roles: tuple[str, ...], reason: str | None) -> None
 @click.option("--all", "allows_all", is_flag=True, help="remove the limit")
 @reason_option
 def set_queues(username: str, queues: Queues, allows_all: bool, reason: str | None) -> None:
-    """Replace the queues in which an account may change jobs and read payloads. A change signs the user out."""
+    """Replace the queues that an account may see and change. A change signs the user out."""
     if allows_all == bool(queues):
         raise click.UsageError("use either --queue or --all")
     _act(catalog.USER_CHANGE, actions.change_user, username, reason, queues=queues)

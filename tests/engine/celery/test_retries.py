@@ -630,17 +630,7 @@ def test_retry_keeps_or_replaces_the_cost(app, client, of_task, of_call, of_retr
     assert [job.cost for job in client.jobs(f"queue:{of_retry.get('queue', 'celery')}")] == [cost]
 
 
-@pytest.mark.parametrize(
-    "attribute",
-    [
-        {"cost": 3000},
-        {"cost": "high"},
-        {"cost": lambda self: 5},
-        {"ordered": True},
-        {"ordered": True, "key": "acme"},
-        {"task_options": {"ordered": True}, "key": "acme"},
-    ],
-)
+@pytest.mark.parametrize("attribute", [{"cost": 3000}, {"cost": "high"}, {"cost": lambda self: 5}])
 def test_own_attributes_with_the_names_of_options_stay_attributes(app, client, attribute, caplog):
     @app.task(bind=True, **attribute)
     def bill(self): ...
@@ -649,6 +639,28 @@ def test_own_attributes_with_the_names_of_options_stay_attributes(app, client, a
 
     assert (job.cost, job.ordered) == (1, False)
     assert "is only an attribute" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"ordered": True}, {"ordered": True, "key": "acme"}, {"task_options": {"ordered": True}, "key": "acme"}],
+)
+def test_ordered_task_is_refused_at_its_call_and_at_the_start_of_a_worker(app, client, options):
+    @app.task(shared=False, **options)
+    def apply_event(): ...
+
+    with pytest.raises(NotSupported, match=r"ordered=True in task .*apply_event': use leaseforge\.task"):
+        apply_event.delay()
+    with pytest.raises(leaseforge.TaskError, match="ordered=True"):
+        run_jobs(app)
+
+
+@pytest.mark.parametrize("value", [False, "by date"])
+def test_other_values_of_ordered_stay_attributes(app, client, value):
+    @app.task(ordered=value)
+    def report(): ...
+
+    assert (report.ordered, client.job(report.delay().id).ordered) == (value, False)
 
 
 def test_order_is_refused_because_a_retry_can_be_a_new_job(app, charge):

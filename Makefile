@@ -89,8 +89,8 @@ e2e: .venv/.installed-dev browser ## run the browser stories, quick and slow
 	$(call pytest,$(BROWSERS),not system,e2e)
 
 docs: .venv/docs/.installed ## build the documentation site in build/site; a broken link is an error
-	.venv/docs/bin/mkdocs build
-	@echo "To read it: .venv/docs/bin/mkdocs serve"
+	.venv/docs/bin/properdocs build
+	@echo "To read it: .venv/docs/bin/properdocs serve"
 
 screenshots: .venv/.installed-dev browser ## take the pictures in docs/screenshots anew
 	$(BIN)/python -m e2e.screenshots

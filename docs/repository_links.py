@@ -1,4 +1,4 @@
-"""MkDocs hook that adds a page for each linked folder, and for each linked file outside docs/.
+"""ProperDocs hook that adds a page for each linked folder, and for each linked file outside docs/.
 
 With it, the same relative links work on a code host and on the site.
 """
@@ -7,15 +7,15 @@ import os
 import re
 from pathlib import Path
 
-from mkdocs.config.defaults import MkDocsConfig
-from mkdocs.structure.files import File, Files
+from properdocs.config.defaults import ProperDocsConfig
+from properdocs.structure.files import File, Files
 
 DOCS = Path(__file__).resolve().parent
 ROOT = DOCS.parent
 RELATIVE_LINK = re.compile(r"(?<=\]\()[\w./-]+(?=[#)])")
 
 
-def on_files(files: Files, config: MkDocsConfig) -> Files:
+def on_files(files: Files, config: ProperDocsConfig) -> Files:
     """Rewrites the links of all pages and adds their targets to the site."""
     pending = [DOCS / file.src_uri for file in files.documentation_pages()]
     seen = {DOCS / file.src_uri for file in files}
@@ -23,7 +23,7 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
     def rewrite(link: re.Match[str]) -> str:
         target = (source.parent / link[0]).resolve()
         if not target.exists():
-            return link[0]  # MkDocs reports it
+            return link[0]  # ProperDocs reports it
         if target not in seen:
             seen.add(target)
             pending.append(target)

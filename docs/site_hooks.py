@@ -1,11 +1,11 @@
-"""MkDocs hooks that rank pages in the search, and fail the build if a description is missing or wrong."""
+"""ProperDocs hooks that rank pages in the search, and fail the build if a description is missing or wrong."""
 
 import logging
 import re
 
-from mkdocs.structure.pages import Page
+from properdocs.structure.pages import Page
 
-log = logging.getLogger("mkdocs.hooks")
+log = logging.getLogger("properdocs.hooks")
 
 SEARCH = {
     "guides/tasks.md": {"boost": 8},

@@ -19,7 +19,7 @@ BOUNDS = {
     "one worker's share of a rate": (None, 0.5),
     "out of order": (None, 0),
     "claims with 40 workers": (None, 2),
-    "attempts of a job": (None, 1.5),
+    "claims of a job": (None, 1.5),
 }
 
 
@@ -71,11 +71,11 @@ def claims_per_job(record, queue):
 
 
 def check_attempts(scenario, record):
-    """A job that is claimed ahead and given back counts an attempt. Quick and slow jobs count apart."""
+    """A job that is claimed ahead and given back is claimed again. Quick and slow jobs count apart."""
     for queue, is_slow in product(scenario.queues, (False, True)):
         jobs = [job for job in record.enqueued(queue.name) if job.claims and (job.seconds > PREFETCH_S) == is_slow]
         if len(jobs) >= 20:
-            yield "attempts of a job", sum(len(job.claims) for job in jobs) / len(jobs)
+            yield "claims of a job", sum(len(job.claims) for job in jobs) / len(jobs)
 
 
 def check_order(scenario, record):

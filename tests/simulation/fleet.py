@@ -34,6 +34,7 @@ class Job:
     enqueued_at: float
     claims: list["Exchange"] = field(default_factory=list)
     started_at: float | None = None
+    attempt: int = 0
 
 
 class Exchange(NamedTuple):
@@ -141,7 +142,7 @@ class Fleet:
         @task(name="run")
         async def run(ctx):
             job = self.record.jobs[ctx.job_id]
-            job.started_at = self.now
+            job.started_at, job.attempt = self.now, ctx.attempt
             await asyncio.sleep(job.seconds)
             for _ in range(self.follow_ups):
                 ctx.enqueue("next", queue="next")

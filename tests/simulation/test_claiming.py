@@ -41,7 +41,7 @@ SEEDS = [2, *(pytest.param(seed, marks=pytest.mark.soak) for seed in (4, 8, 13, 
 def test_known_case(redis_url, case):
     values = measure(redis_url, CASES[case])
 
-    assert "attempts of a job" in values, "too few jobs ran"
+    assert "claims of a job" in values, "too few jobs ran"
     assert broken(values) == {}
 
 
@@ -129,7 +129,7 @@ def test_a_worker_that_is_becoming_full_keeps_no_job_from_an_idle_one(redis_url,
 
     jobs = create_fleet(redis_url, scenario).run(main).jobs.values()
 
-    assert len(jobs) == 18
+    assert [job.attempt for job in jobs] == [1] * 18
     assert max(job.started_at - job.enqueued_at for job in jobs) < 10 * scenario.round_trip_s
 
 

@@ -15,7 +15,7 @@
 -- continue   scheduled, with the same changes; stores follow-ups, and failures and crashes start again at 0. After a
 --            cancellation that lets the attempt finish, all this is stored, and the job is cancelled.
 -- crash      retrying, or dead when the job lost too many leases and processes (settle/lib/crash_budget.lua)
--- release    ready at its old place, without charge
+-- release    ready at its old place, without charge. With `deferred` the job never started, so it had no attempt
 -- suspend    scheduled until its wait ends; a new wait stores follow-ups as its children (steps/lib/suspension.lua)
 -- cancelled  cancelled; every outcome after which the job would run again leads there too if an operator has
 --            cancelled the running job

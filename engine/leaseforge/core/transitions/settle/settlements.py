@@ -50,6 +50,7 @@ class Settlement(msgspec.Struct, frozen=True, gc=False):
     `frame` decide the error group. `release` is the version of the application's code.
     Snooze: the job waits for `delay_ms`. The error is stored in its history only. With `is_deferred` the job has not
     started: the claim counts as no attempt, and the job's log gets the message once.
+    Release: with `is_deferred`, the claim counts as no attempt either.
     Failure and snooze: `revision` changes the job if it is retried. `is_polling`: the task raised a `Retry` that has
     no exception, so nothing went wrong.
     Continuation: `revision` and `follow_ups` are stored together, and the job waits for `delay_ms`.
@@ -134,6 +135,8 @@ def pack_settlements(queue: str, settlements: Sequence[Settlement]) -> list[Arg]
 def _pack_detail(settlement: Settlement) -> bytes:
     if settlement.revision is not None:
         return _pack({"delay": settlement.delay_ms} | _describe_revision(settlement.revision))
+    if settlement.is_deferred:
+        return _pack({"deferred": True})
     if settlement.abandoned and settlement.wait is None:
         return _pack({"abandoned": True})
     if settlement.wait is not None or settlement.unused_steps is not None or settlement.changed_types:

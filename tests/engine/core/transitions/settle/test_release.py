@@ -72,3 +72,12 @@ def test_an_asked_to_stop_job_that_is_released_is_cancelled(live_queue: LiveQueu
 
     assert live_queue.state(job_id) is JobState.CANCELLED
     assert (live_queue.count("released"), live_queue.count("cancelled")) == (0, 1)
+
+
+def test_a_job_that_never_started_keeps_its_attempt_and_its_place(live_queue):
+    first, second = live_queue.add_many(2)
+
+    live_queue.settle(live_queue.claim_one(), Outcome.RELEASE, is_deferred=True)
+
+    assert (live_queue.ready(), live_queue.job(first).history) == ([first, second], ())
+    assert live_queue.claim_one().attempt == 1

@@ -70,7 +70,9 @@ local function record_attempt(job, fields, outcome, detail)
   if (outcome == 'fail' or outcome == 'snooze') and has_started then
     fields.edited = false
   end
-  if detail.deferred then
+  if detail.deferred and outcome == 'release' then
+    undo_attempt(job, fields)
+  elseif detail.deferred then
     defer_job(job, fields, detail.message)
   else
     add_to_history(job, { o = detail.outcome or ENDED_AS[outcome], k = detail.kind, m = detail.message,

@@ -20,6 +20,9 @@ CASES = {
     "trickles before slow jobs": Scenario(30, 1, 16, (*TRICKLES, Queue("c", "backlog", 1.0))),
     "drips before a backlog": Scenario(30, 1, 16, (Queue("a", "drip"), Queue("b", "drip"), Queue("c", "backlog", 0.2))),
     "a rate before a backlog": Scenario(20, 1, 16, (Queue("a", "backlog", 0, "rate"), Queue("b", "backlog", 0.2))),
+    "bursts under a rate before a backlog": Scenario(
+        30, 1, 16, (Queue("a", "burst", 0, "rate"), Queue("b", "empty"), Queue("c", "backlog", 0.2)), 15
+    ),
     "an empty queue before a backlog": Scenario(30, 1, 16, (Queue("a", "empty"), Queue("b", "backlog", 0.05))),
     "an empty queue and one slot": Scenario(30, 1, 1, (Queue("a", "empty"), Queue("b", "backlog", 0.2))),
     "quick bursts beside a backlog": Scenario(

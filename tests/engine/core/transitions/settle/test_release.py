@@ -79,5 +79,9 @@ def test_a_job_that_never_started_keeps_its_attempt_and_its_place(live_queue):
 
     live_queue.settle(live_queue.claim_one(), Outcome.RELEASE, is_deferred=True)
 
-    assert (live_queue.ready(), live_queue.job(first).history) == ([first, second], ())
+    assert (live_queue.ready(), live_queue.job(first).history, live_queue.job(first).releases) == (
+        [first, second],
+        (),
+        0,
+    )
     assert live_queue.claim_one().attempt == 1

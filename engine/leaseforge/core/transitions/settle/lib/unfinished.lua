@@ -130,7 +130,9 @@ local function leave_running(K, job, fields, outcome, detail, payload, expires_a
     end
   else
     -- release: with its old sequence the job returns to its old place.
-    fields.releases = plus_one(job.releases)
+    if not detail.deferred then
+      fields.releases = plus_one(job.releases)
+    end
     change_state(job, 'ready', fields)
     count('released')
   end

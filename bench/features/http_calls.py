@@ -1,4 +1,4 @@
-"""What a caller does over HTTP for one item of a row. Each function raises WorkloadFailed for a wrong response."""
+"""The HTTP calls for one item of a benchmark row. Each function raises WorkloadFailed for a wrong response."""
 
 import httpx
 

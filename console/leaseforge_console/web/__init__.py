@@ -1,1 +1,1 @@
-"""What all pages share: requests, responses, forms and the layout."""
+"""Code that all pages share: requests, responses, forms and the layout."""

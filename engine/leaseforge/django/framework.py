@@ -1,4 +1,4 @@
-"""What the core asks of Django. It works without the app, and also with a Django that has no tasks."""
+"""The `Framework` for Django. It works without the app, and also with a Django that has no tasks."""
 
 import sys
 from collections.abc import Awaitable, Callable, Sequence
@@ -26,11 +26,11 @@ class Django(Framework):
         return None if found is None else transactions.enqueue_on_commit(job, found)
 
     async def call_in_transaction[T](self, function: Callable[[], T]) -> T | None:
-        """That is the thread of the ORM."""
+        """Calls the function in the thread of Django's ORM."""
         return await transactions.try_in_orm_thread(function)
 
     def list_relays(self) -> Sequence[tuple[str, Relay]]:
-        """One for each database that jobs can join."""
+        """Returns one relay for each database that jobs can join."""
         aliases = table.list_aliases() if connections.has_database() else ()
         return [(alias, partial(table.relay, alias)) for alias in aliases]
 

@@ -58,7 +58,7 @@ class AttemptChecks:
 
     def __init__(self, report: Callable[[Mistake], None]) -> None:
         self.notes: dict[str, Any] = {}
-        """What the `StepWatcher` of each framework keeps from one step to the next."""
+        """State that the `StepWatcher` of each framework keeps from one step to the next."""
         self._report = report
         self._reported: set[Hashable] = set()
         self._requests: deque[_Request] = deque()

@@ -1,4 +1,4 @@
-"""What the core asks of SQLAlchemy. Its jobs join a transaction only through `enqueue_on_commit`."""
+"""The `Framework` for SQLAlchemy. Its jobs join a transaction only through `enqueue_on_commit`."""
 
 import sys
 from collections.abc import Sequence
@@ -17,7 +17,7 @@ class SQLAlchemy(Framework):
     """See `Framework`."""
 
     def list_relays(self) -> Sequence[tuple[str, Relay]]:
-        """Those of `relay_from`."""
+        """Returns the relays that `relay_from` has added."""
         return relays
 
     def prepare(self) -> None:

@@ -10,7 +10,7 @@ from leaseforge.model.job_request import JobRef, NewJob, Out
 
 
 class Enqueuer(Protocol):
-    """What tasks need from the default client. Clients know tasks, so tasks know only this."""
+    """The interface of the default client. Tasks cannot import the client, because it imports them."""
 
     def enqueue[Result](self, job: NewJob[Result]) -> JobHandle[Result]:
         """Stores a checked job, at once or at the commit of a transaction."""

@@ -1,4 +1,4 @@
-"""How the core reaches a library that the program uses for its database, without importing it."""
+"""Lets the core use the program's database library without importing it."""
 
 import os
 import sys

@@ -1,1 +1,1 @@
-"""What workers publish about their tasks: options and search fields."""
+"""The options and search fields that workers publish for their tasks."""

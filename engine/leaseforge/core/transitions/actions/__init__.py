@@ -1,1 +1,1 @@
-"""What operators do to jobs and queues."""
+"""Operators' actions on jobs and queues."""

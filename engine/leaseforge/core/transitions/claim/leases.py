@@ -1,4 +1,4 @@
-"""What a worker does under a lease: renews it, and stores progress and log lines."""
+"""Calls that renew a lease, and store progress and log lines under it."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""How an attempt has ended, and its form in the arguments of settle.lua."""
+"""The outcome of an attempt, and its encoding for settle.lua."""
 
 import math
 from collections.abc import Sequence

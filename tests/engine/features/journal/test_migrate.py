@@ -24,7 +24,9 @@ MIGRATIONS = ["0001_jobs", "0002_steps", "0003_dead_jobs", "0004_search_fields"]
 async def test_several_processes_migrate_at_once_and_each_migration_runs_once(empty_dsn: str) -> None:
     applied = await asyncio.gather(*(migrate(empty_dsn) for _ in range(4)))
 
-    assert [name for names in applied for name in names] == MIGRATIONS
+    # The lock covers one migration, so any of the processes may apply the next one.
+    assert sorted(name for names in applied for name in names) == MIGRATIONS
+    assert all(names == sorted(names) for names in applied)
     assert await migrate(empty_dsn) == []
 
 

@@ -1,22 +1,24 @@
 """Which child a job of `call` or `map` gets after a retry, if its parent builds it in another way."""
 
+import asyncio
 import signal
 import uuid
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 
 import msgspec
 import pytest
 from pydantic import BaseModel, Field
 
-from leaseforge import AsyncClient, Client, JobFailed, PermanentFailure, Steps, current_context, named_job, task
-from leaseforge.model.steps import Child
+from leaseforge import AsyncClient, Client, JobFailed, PermanentFailure, Steps, Worker, current_context, named_job, task
+from leaseforge.model.steps import Child, StepError
 from leaseforge.model.validation import new_job
 from leaseforge.steps.child_matching import ChildJobs
 from leaseforge.steps.children import open_wait
 from leaseforge.testing import run_task
 from leaseforge.testing.task_runner import build_claim
 from tests.support.leaseforge_processes import start_worker
+from tests.support.waiting import eventually
 from tests.worker import step_tasks
 from tests.worker.workers import a_worker, ended
 
@@ -54,7 +56,8 @@ def inside_a_task(create):
 
 
 def children(job, earlier=()):
-    return open_wait("pay", ChildJobs([job], is_call=True), 60, PARENT, earlier).wait.children
+    dead = [replace(child, state="dead", error=StepError("ValueError", "no receipt")) for child in earlier]
+    return open_wait("pay", ChildJobs([job], is_call=True), 60, PARENT, dead).wait.children
 
 
 @pytest.mark.parametrize(
@@ -150,3 +153,87 @@ async def test_changed_child_is_replaced_and_the_log_names_its_finished_steps(st
             "It had finished 1 step, which a new child may repeat"
         )
         assert [line.text for line in await client.job_log(job)] == [expected] * has_paid
+
+
+@pytest.mark.slow
+async def test_changed_child_that_completes_after_its_cancellation_is_not_replaced(redis_url):
+    runs, may_end = [], asyncio.Event()
+
+    @task
+    async def pay(order: Order) -> str:
+        runs.append(current_context().job.id)
+        await may_end.wait()
+        return "paid"
+
+    @task
+    def parent() -> dict[str, str]:
+        return Steps().map("pay", {"ada": pay.job(Order())})
+
+    async def has_made_another_attempt() -> bool:
+        found = await client.job(job)
+        return found.attempts > 1 and found.state != "running"
+
+    async with AsyncClient(redis_url) as client, a_worker(redis_url, parent, pay):
+        job = await client.enqueue(parent.job())
+        await eventually(lambda: runs)
+        await client.cancel(job, interrupt=False)
+        await client.requeue(job)
+        await eventually(has_made_another_attempt)
+        may_end.set()
+
+        assert await client.result(job, timeout=30) == {"ada": "paid"}
+    assert len(runs) == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [1, 201])
+def test_changed_children_that_an_operator_has_retried_are_not_replaced(redis_url, count):
+    paid, is_down = [], True
+
+    @task(queue="payments")
+    def pay(customer: int, order: Order) -> int:
+        Steps().run("pay", paid.append, customer)
+        if is_down:
+            raise PermanentFailure("no receipt")
+        return customer
+
+    @task
+    def parent() -> dict[int, int]:
+        return Steps().map("pay", {customer: pay.job(customer, Order()) for customer in range(count)})
+
+    with Client(redis_url) as client:
+        job = client.enqueue(parent.job())
+        Worker([parent, pay], redis_url=redis_url).run_until_idle()
+        is_down = False
+        for child in client.steps(job)[0].children:
+            client.retry(child.id)
+        client.retry(job)
+        Worker([parent], redis_url=redis_url).run_until_idle()
+        Worker([parent, pay], redis_url=redis_url).run_until_idle()
+
+        assert client.result(job, timeout=0) == {customer: customer for customer in range(count)}
+    assert sorted(paid) == list(range(count))
+
+
+@pytest.mark.slow
+def test_changed_child_is_replaced_after_its_cancellation_has_arrived(redis_url):
+    queue = "without-worker"
+
+    @task
+    def pay() -> str:
+        return current_context().job.queue
+
+    @task
+    def parent() -> str:
+        return Steps().call("pay", pay.using(queue=queue).job())
+
+    with Client(redis_url) as client:
+        job = client.enqueue(parent.job())
+        Worker([parent], redis_url=redis_url).run_until_idle()
+        client.cancel(job)
+        client.requeue(job)
+        queue = "default"
+        Worker([parent, pay], redis_url=redis_url).run_until_idle(skip_delays=True)
+
+        assert client.result(job, timeout=0) == "default"
+        assert client.queue("without-worker").counts["cancelled"] == 1

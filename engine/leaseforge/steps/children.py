@@ -54,7 +54,7 @@ def check_count(given: ChildJobs, stored: StoredSteps) -> None:
 def open_wait(name: str, given: ChildJobs, timeout: Seconds, parent: Claim, earlier: Sequence[Child]) -> Suspension:
     """Opens a wait for child jobs. `earlier` are its children before a retry.
 
-    A completed child does not run again. Another child keeps its id, unless its job has changed.
+    A completed child does not run again. Another child keeps its id, unless it has failed and its job has changed.
     """
     jobs = given.jobs
     new_jobs = [_child_job(job, parent) for job in jobs]
@@ -73,17 +73,16 @@ def open_wait(name: str, given: ChildJobs, timeout: Seconds, parent: Claim, earl
         if given.keys is not None:
             task = jobs[position].task
             child = replace(child, key=given.keys[position], task_name=task.name if task else "")
-        if match is not None and match.state == "completed":
-            # Its result belongs to the job that it ran.
+        if match is None or (match.error and (match.digest, match.queue) != (digest, job.queue)):
+            to_create.append(job)
+        else:
+            # Its result belongs to the job that it runs.
             task_name = child.task_name if match.key is None else match.task_name
             child = replace(child, id=match.id, queue=match.queue, digest=match.digest or digest, task_name=task_name)
-        elif match is not None and (match.digest, match.queue) == (digest, job.queue):
-            child = replace(child, id=match.id)
-            unfinished.append(child)
-            # Only if it no longer exists. It needs a new idempotency key, because its queue may still know the first.
-            to_create.append(replace(job, id=match.id, idempotency_key=job.id))
-        else:
-            to_create.append(job)
+            if match.state != "completed":
+                unfinished.append(child)
+                # Only if it no longer exists. Its queue may still know the first idempotency key.
+                to_create.append(replace(job, id=match.id, idempotency_key=job.id))
         children.append(child)
     kept = {child.id for child in children}
     dropped = tuple(child.id for child in earlier if child.id not in kept)
@@ -128,6 +127,13 @@ def find_replaced(suspension: Suspension, earlier: Sequence[Child]) -> tuple[Chi
     """Returns the children from before a retry that a wait has dropped, if it starts new ones."""
     ids, earlier_ids = {child.id for child in suspension.wait.children}, {child.id for child in earlier}
     return tuple(child for child in earlier if child.id not in ids) if ids - earlier_ids else ()
+
+
+def reopen(earlier: Sequence[Child], live: frozenset[str]) -> list[Child]:
+    """Takes back the stored failures of the `live` children: an operator has retried them, or they outran a cancel."""
+    return [
+        replace(child, state="open", error=None) if child.id in live and child.error else child for child in earlier
+    ]
 
 
 def read_results(

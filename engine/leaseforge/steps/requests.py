@@ -26,7 +26,7 @@ class SaveStep(msgspec.Struct, frozen=True, tag=True):
 
 
 class RetryChildren(msgspec.Struct, frozen=True, tag=True):
-    """Runs the dead and cancelled ones of `children` again, and counts the finished steps of the `replaced` ones."""
+    """Runs the dead and cancelled ones of `children` again, and reads the state of the `replaced` ones."""
 
     children: tuple[Child, ...]
     replaced: tuple[Child, ...] = ()
@@ -71,6 +71,8 @@ class StepReply(msgspec.Struct, frozen=True):
     pages: int = 0
     finished_steps: dict[str, int] = {}
     """By the id of each replaced child that has any."""
+    live_children: frozenset[str] = frozenset()
+    """The ids of the replaced children that have completed or have not ended."""
 
 
 Deliver = Callable[[StepReply], None]

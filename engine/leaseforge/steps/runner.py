@@ -58,6 +58,9 @@ from leaseforge.values.changed_types import ValueDecoder
 
 _WAIT_FOR_ROOM_S = (15, 45)
 
+type _OpenWait = Callable[[Sequence[Child]], Suspension]
+"""Builds a new wait from its children before a retry."""
+
 
 class StepRunner(StepAttempt):
     """The steps of one attempt. The worker reads `end` before the handler's result.
@@ -92,7 +95,7 @@ class StepRunner(StepAttempt):
         """See Steps.sleep."""
 
         def plan(name: str) -> StepPlan[None]:
-            yield from self._wait(name, lambda: waits.sleep(name, duration, until))
+            yield from self._wait(name, lambda _: waits.sleep(name, duration, until))
 
         return self._step(name, StepKind.SLEEP, plan)
 
@@ -104,7 +107,7 @@ class StepRunner(StepAttempt):
             if signal is not None:
                 stored = (yield from self.load()).steps.get((StepKind.SIGNAL, name))
                 self.check_item(name, stored.signal if stored else None, check_step_name(signal, "signal"))
-            step = yield from self._wait(name, lambda: waits.signal(name, annotation, timeout, signal))
+            step = yield from self._wait(name, lambda _: waits.signal(name, annotation, timeout, signal))
             return (yield from self._read_signal(step, decoder))
 
         return self._step(name, StepKind.SIGNAL, plan)
@@ -117,7 +120,7 @@ class StepRunner(StepAttempt):
             stored = (yield from self.load()).steps.get((StepKind.APPROVAL, name))
             asked = redact_and_cut(suspension.wait.question, MAX_QUESTION_BYTES)  # as Redis has it
             self.check_item(name, stored.question if stored else None, asked)
-            step = yield from self._wait(name, lambda: suspension)
+            step = yield from self._wait(name, lambda _: suspension)
             if step.approval is None:
                 raise BadStep("has no stored decision: retry the job with `from_step`")
             return step.approval
@@ -145,7 +148,7 @@ class StepRunner(StepAttempt):
                 step_children.check_count(given, stored)
                 if (count := len(given.jobs)) > MAX_FOLLOW_UPS:
                     yield from self._request_room(CheckRoom(count), name, count)
-            open_wait = partial(step_children.open_wait, name, given, timeout, self.claim, earlier)
+            open_wait = partial(step_children.open_wait, name, given, timeout, self.claim)
             step = yield from self._wait(name, open_wait, earlier)
             refuse_on_use = partial(self.refuse_on_use, name)
             return step_children.read_results(step, given, refuse_on_use, return_exceptions=return_exceptions)
@@ -189,7 +192,7 @@ class StepRunner(StepAttempt):
 
     # Waits
 
-    def _wait(self, name: str, open_wait: Callable[[], Suspension], earlier: Sequence[Child] = ()) -> StepPlan[Step]:
+    def _wait(self, name: str, open_wait: _OpenWait, earlier: Sequence[Child] = ()) -> StepPlan[Step]:
         """Returns the step if the wait is over. Otherwise suspends the job. `earlier`: its children before a retry."""
         if not is_branch_cancelled():  # a stored outcome comes before a cancellation
             yield None  # a step that starts at the same time is bad use, in whichever order
@@ -197,7 +200,7 @@ class StepRunner(StepAttempt):
         step = yield from self.find_stored(name, kind)
         if step is None:
             yield from self.begin_step(name, kind)
-            suspension = yield from self._retry_children(open_wait(), earlier)
+            suspension = yield from self._retry_children(open_wait, earlier)
             raise self.exit((yield from self._stage_children(suspension)))
         if step.state is StepState.WAITING:
             raise self.exit(Suspension(Wait(kind, name)))
@@ -205,8 +208,9 @@ class StepRunner(StepAttempt):
             raise StepTimeout(name)
         return step
 
-    def _retry_children(self, suspension: Suspension, earlier: Sequence[Child]) -> StepPlan[Suspension]:
+    def _retry_children(self, open_wait: _OpenWait, earlier: Sequence[Child]) -> StepPlan[Suspension]:
         """Runs the unfinished children of a retried job again. Only those that no longer exist are created."""
+        suspension = open_wait(earlier)
         replaced = step_children.find_replaced(suspension, earlier)
         if not suspension.unfinished and not replaced:
             return suspension
@@ -214,6 +218,8 @@ class StepRunner(StepAttempt):
         reply = yield from self.request(RetryChildren(suspension.unfinished, replaced, has_pages))
         if reply.code is ResultCode.CONFLICT:
             raise self.exit(Retry(reply.fault or "a child job is still being cancelled", after=2, counts=False))
+        if (current := step_children.reopen(earlier, reply.live_children)) != list(earlier):
+            return (yield from self._retry_children(open_wait, current))
         for child_id, count in reply.finished_steps.items():
             self.log.add(
                 f"step {suspension.wait.name!r} replaces child {child_id}, because its arguments or queue have "

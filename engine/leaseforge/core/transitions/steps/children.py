@@ -22,7 +22,7 @@ CHECK_LIMIT = 500
 LOST_AFTER_MS = 3_600_000
 """A child can be missing for a while, because the journal restores one queue after another."""
 
-_OPEN, _MISSING, _STOPPING = b"open", b"missing", b"stopping"
+_OPEN, _MISSING, _STOPPING, _COMPLETED = b"open", b"missing", b"stopping", b"completed "
 _LOST = b"deleted " + msgspec.json.encode(StepError("lost", "the child job no longer exists, and may have run"))
 
 
@@ -70,6 +70,7 @@ def has_cancellations(queue: str, children: Sequence[Child]) -> Plan[bool]:
     """Returns whether the outbox of their parent's queue has yet to deliver a cancellation to one of these children.
 
     A wait withdraws those when it opens. With several pages that is too late, so its retry waits for them.
+    It also waits before it replaces a child, which could otherwise run beside the new one.
     """
     for page in batched(children, CHUNK, strict=False):
         # An entry of the outbox reads as open.
@@ -93,13 +94,26 @@ def retry_children(
     return frozenset(missing)
 
 
-def _retry_page(queue: str, parent: str, children: Sequence[Child], action_id: str) -> Plan[frozenset[str] | None]:
+def find_live_children(children: Sequence[Child]) -> Plan[frozenset[str]]:
+    """Returns the ids of the children that have completed or have not ended, whatever their parent has stored."""
+    live: set[str] = set()
+    for page in batched(children, CHUNK, strict=False):
+        found = yield from _find_children(page)
+        live |= {job_id for job_id, (_, outcome) in found.items() if outcome.startswith((_OPEN, _COMPLETED))}
+    return frozenset(live)
+
+
+def _find_children(children: Sequence[Child]) -> Plan[dict[str, _Found]]:
     found: dict[str, _Found] = {}
     for name, ids in _by_queue((child.queue, child.id) for child in children).items():
         outcomes = yield from read_children_call(name, ids)
         found |= {job_id: _Found(name, outcome) for job_id, outcome in outcomes.items()}
-    found |= yield from search_all_queues([job_id for job_id in found if found[job_id].outcome == _MISSING])
-    results = {job_id: outcome for job_id, (_, outcome) in found.items() if outcome.startswith(b"completed ")}
+    return found | (yield from search_all_queues([job_id for job_id in found if found[job_id].outcome == _MISSING]))
+
+
+def _retry_page(queue: str, parent: str, children: Sequence[Child], action_id: str) -> Plan[frozenset[str] | None]:
+    found = yield from _find_children(children)
+    results = {job_id: outcome for job_id, (_, outcome) in found.items() if outcome.startswith(_COMPLETED)}
     if results:
         yield from receive_replies_call(queue, [(parent, job_id, outcome) for job_id, outcome in results.items()])
     answers: dict[str, bytes] = {}

@@ -6,7 +6,8 @@ import sys
 from functools import partial
 from typing import Any
 
-from sqlalchemy import Connection, Engine
+from sqlalchemy import Connection, Engine, text
+from sqlalchemy.engine.mock import MockConnection
 from sqlalchemy.orm import Session, scoped_session
 lazy from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_scoped_session
 
@@ -16,6 +17,7 @@ from leaseforge.model.validation import check_job
 from leaseforge.sqlalchemy.framework import relays
 from leaseforge.sqlalchemy.sessions import ASYNCIO_EXTENSION, add_job
 from leaseforge.sqlalchemy.table import ConnectionTable, has_table_support, relay
+from leaseforge.transactions.dialects import DIALECTS, TABLE_NAME
 from leaseforge.transactions.table import TableRefused
 
 
@@ -47,15 +49,19 @@ def relay_from(engine: Engine | AsyncEngine) -> None:
         relays.append((str(sync_engine.url.set(query={})), partial(relay, sync_engine)))
 
 
-def create_jobs_table(connection: Connection) -> None:
+def create_jobs_table(connection: Connection | MockConnection) -> None:
     """Creates the table of `enqueue_on_commit`, unless it exists. Raises BadInput, and the errors of the database.
 
     The first commit of a job does the same. Call this in a migration if the application's role may not create tables.
+    With Alembic's `--sql`, it adds the statement to the script.
     """
-    if not isinstance(connection, Connection):
+    if not isinstance(connection, Connection | MockConnection):
         raise BadInput([FieldProblem("connection", f"must be a Connection, not {type(connection).__name__}")])
     if not has_table_support(connection):
         raise BadInput([FieldProblem("connection", "must lead to Postgres, MySQL, MariaDB or SQLite")])
+    if isinstance(connection, MockConnection):
+        connection.execute(text(DIALECTS[connection.dialect.name].create.format(table=TABLE_NAME)))
+        return
     if not connection.in_transaction():
         connection.begin()  # as `execute` would, so that `commit` has an effect
     try:

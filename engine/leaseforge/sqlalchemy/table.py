@@ -8,6 +8,7 @@ from weakref import WeakKeyDictionary
 
 from sqlalchemy import Connection, Dialect, Engine, Pool, PoolProxiedConnection, util
 from sqlalchemy.engine.interfaces import IsolationLevel
+from sqlalchemy.engine.mock import MockConnection
 from sqlalchemy.exc import DBAPIError
 
 from leaseforge.transactions.dialects import DIALECTS, POSTGRES
@@ -124,7 +125,7 @@ class PoolTable(_EngineTable):
         return rows
 
 
-def has_table_support(bind: Engine | Connection) -> bool:
+def has_table_support(bind: Engine | Connection | MockConnection) -> bool:
     """Returns whether the database can hold the table."""
     return bind.dialect.name in DIALECTS
 

@@ -6,7 +6,7 @@ from contextlib import closing
 from uuid import uuid4
 
 import pytest
-from sqlalchemy import NullPool, create_engine, event, text
+from sqlalchemy import NullPool, create_engine, create_mock_engine, event, text
 from sqlalchemy.exc import ProgrammingError
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
@@ -132,6 +132,17 @@ def test_migration_creates_the_table_or_raises_the_error_of_the_database(databas
             connection.commit()
 
     assert database.list_schemas() == ["public"]
+
+
+def test_offline_migration_prints_a_script_that_creates_the_table(database, caplog):
+    script = []
+    bind = create_mock_engine(database.owner.url, lambda sql, *_: script.append(str(sql.compile(dialect=bind.dialect))))
+
+    create_jobs_table(bind)
+
+    database.execute(*script, *script, f"GRANT SELECT, INSERT, DELETE ON {TABLE} TO {database.name}")
+    place(database.role, 1)
+    assert (orders_and_jobs(database.role), caplog.messages) == (([1], [1]), [])
 
 
 @pytest.mark.parametrize("change", [f"DROP TABLE {TABLE}", "SET TRANSACTION READ ONLY", "SET LOCAL ROLE {role}"])

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from leaseforge.client.plans import check_timeout, id_and_queue
-from leaseforge.client.results import LONGEST_PAUSE_S, retry_until
+from leaseforge.client.results import LONGEST_PAUSE_S, read_when_stored, retry_until
 from leaseforge.common.times import Seconds
 from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.core.queries.moves import follow_job
@@ -75,7 +75,7 @@ class StreamFollower:
     def _find_queue(self, left: str | None = None) -> Plan[str]:
         """`left` is a queue from which the job has gone. A job with its id there is another one."""
         find = partial(follow_job, get_job_summary, self._id, self._queue, self._deadline - time.monotonic())
-        job = yield from retry_until(self._deadline, find)
+        job = yield from read_when_stored(self._id, self._deadline, find)
         if job.queue == left:
             raise JobNotFound(self._id)
         self._queue = job.queue

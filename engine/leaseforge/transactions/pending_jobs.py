@@ -2,6 +2,7 @@
 
 import itertools
 import logging
+import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field, replace
@@ -15,6 +16,10 @@ from leaseforge.model.validation import random_id
 from leaseforge.observability import tracing
 from leaseforge.store.sync_store import SyncStore
 
+LATE_FOR_S = 60
+"""A wait expects a job from the table for this long. It may never come with this id, because of a duplicate."""
+late_jobs: dict[str, float] = {}
+"""For each job id that a commit of this process has left in the table: until when it is expected."""
 _log = logging.getLogger("leaseforge")
 _Key = tuple[str | None, ...]
 _numbers = itertools.count()
@@ -144,6 +149,11 @@ def is_pending(handle: object) -> bool:
     return id(handle) in _by_handle
 
 
+def is_late(job_id: str) -> bool:
+    """Returns whether a committed job is still expected from the table."""
+    return job_id in late_jobs and time.monotonic() < late_jobs.get(job_id, 0)
+
+
 def store_early(handle: object) -> None:
     """Stores the job of a handle if it is pending, because a wait for its result could otherwise never end."""
     if (pending := _by_handle.get(id(handle))) is not None:
@@ -186,6 +196,10 @@ def finish_pending(jobs: Iterable[PendingJob], answers: Mapping[str, Stored | No
     The handle of a job that stays in the table keeps the answer of the check.
     """
     errors: list[Exception] = []
+    for job_id in list(late_jobs):
+        if is_late(job_id):
+            break
+        late_jobs.pop(job_id, None)
     for pending in jobs:
         if not pending.take():
             continue
@@ -193,6 +207,8 @@ def finish_pending(jobs: Iterable[PendingJob], answers: Mapping[str, Stored | No
             log_dropped(pending.job)
         elif stored := answers[pending.job.receipt]:
             errors += _finish(pending, stored)
+        else:
+            late_jobs[_shown_id(pending.job)] = time.monotonic() + LATE_FOR_S
     return errors
 
 

@@ -26,6 +26,7 @@ from leaseforge.core.transitions.enqueue.calls import enqueue_with_times
 from leaseforge.django.aliases import check_options
 from leaseforge.django.table import DjangoTable
 from leaseforge.model.errors import ReplicasUnavailable, StoreAccessDenied, StoreFull
+from leaseforge.store.call import Pause
 from leaseforge.testing import run_task
 from leaseforge.transactions.sender import Sender, Target
 from shop import tasks
@@ -560,6 +561,38 @@ class WithCommits(Cases, TransactionTestCase):
 
             assert count_stored(jobs) == 4
             assert "committed job(s) wait in the table leaseforge_pending_jobs" in logs.output[0]
+
+    def commit_in_outage(self):
+        with self.assertLogs("leaseforge"), transaction.atomic():
+            job = self.note.enqueue(1)
+            self.fail_next_calls(StoreUnavailable("down"))
+        return job
+
+    def test_wait_for_a_job_that_an_outage_has_left_lasts_until_it_is_sent(self):
+        def relay_and_pause(seconds):
+            self.relay()
+            return Pause(seconds)
+
+        waits = [
+            (lambda job: job.result(), 1),
+            (lambda job: self.redis.wait(job.id, timeout=30).state, "completed"),
+            (lambda job: list(self.redis.stream(job, timeout=30))[-1].value, "completed"),
+        ]
+        with Worker([note], queues=self.note.job(0).queue):
+            for wait, expected in waits:
+                job = self.commit_in_outage()
+                with mock.patch("leaseforge.client.results.Pause", relay_and_pause):
+                    assert wait(job) == expected
+                self.redis.delete(job, erase=True)
+                with self.assertRaises(JobNotFound):
+                    job.result(timeout=0)
+
+    def test_wait_for_a_job_that_stays_in_the_table_ends(self):
+        self.addCleanup(self.relay)
+        with self.assertRaisesMessage(TimeoutError, "still waits in the table leaseforge_pending_jobs"):
+            self.commit_in_outage().result(timeout=0)
+        with mock.patch("leaseforge.transactions.pending_jobs.LATE_FOR_S", 0), self.assertRaises(JobNotFound):
+            self.commit_in_outage().result()
 
     def test_outage_at_the_commit_does_not_time_out_once_for_each_hook(self):
         hooks, outage = [], mock.patch.object(self.redis.store, "run", side_effect=StoreUnavailable("down"))

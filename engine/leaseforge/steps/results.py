@@ -78,7 +78,7 @@ def signal_decoder(annotation: object) -> ValueDecoder:
 def _create_signal_decoder(annotation: Any) -> ValueDecoder:
     """Refuses an unusable type, because a signal over HTTP has no class that could take its place."""
     try:
-        decoder = ValueDecoder(annotation, _FIX_SIGNAL)
+        decoder = ValueDecoder(annotation, _FIX_SIGNAL, always_validates=True)
     except _TYPE_ERRORS as error:
         raise BadStep(f"has a type that cannot be stored: {error}") from None
     if reason := payloads.find_unchecked_rules(annotation):

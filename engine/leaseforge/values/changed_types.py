@@ -109,6 +109,7 @@ class ValueDecoder:
     """Writes and reads the results or signals of one annotation. `fix` says where to name a missing type.
 
     `create` returns the function that decodes a type. The constructor raises its errors.
+    With `always_validates`, a model that was built without validation must still fit the annotation.
     """
 
     def __init__(
@@ -118,6 +119,7 @@ class ValueDecoder:
         create: Callable[[Any], Decode] = json_decoder,
         *,
         is_any_untyped: bool = False,
+        always_validates: bool = False,
     ) -> None:
         self._is_missing = annotation is MISSING or (isinstance(annotation, TypeVar) and not annotation.__bound__)
         self.decode = create(Any if self._is_missing else annotation)
@@ -126,6 +128,7 @@ class ValueDecoder:
         self._can_change = parts.has_untyped_part or parts.has_validators or parts.has_records
         self._fix = fix
         self._create = create
+        self._can_construct = self._is_missing or not always_validates
 
     # Writing
 
@@ -146,6 +149,9 @@ class ValueDecoder:
         if type(value) in _EXACT_TYPES and not self._can_convert:
             return body, ""
         mark = self.compare(value, body, MAX_RESULT_TYPES_BYTES if is_task_result else MAX_TYPES_BYTES)
+        if mark is None and is_model(type(value)) and self._allows(own := without_type_arguments(type(value))):
+            cls = own  # it may be built without validation
+            body, _ = encode_value(value, None, is_task_result)
         is_same = mark is _NONE and self._can_change
         if cls is None and is_same:
             return body, ""
@@ -179,10 +185,10 @@ class ValueDecoder:
         mark.whole = whole = StoredClass.of(cls)
         if (own := _decoder_of_class(cls, self._create)) is None:
             return
-        if (left := own.compare(value, body)) is None:
+        if (left := own.compare(value, body)) != _NONE:
             with suppress(Exception):  # a class can define any comparison
                 whole.constructed = is_model(cls) and (_construct(cls, body) == value) is True
-        elif left != _NONE:
+        if left is not None and left != _NONE:
             mark.revalidated |= left.revalidated
             mark.excluded, left.excluded = left.excluded, ""
             mark.restored = None if left == _NONE else left
@@ -261,6 +267,8 @@ class ValueDecoder:
         if (whole := mark.whole) is None or not (self._is_missing or records):
             return self._check(self.decode(body), mark, name)
         cls = find_loaded_class(whole.name, records)
+        if whole.constructed and self._can_construct and cls and is_model(cls) and self._allows(cls):
+            return _construct(cls, body)
         if cls in records and not (whole.argument and cls in self._annotation.open_generics):
             value = self.decode(body)  # the annotation has type arguments and constraints, which the class lacks
             if without_type_arguments(type(value)) is cls:
@@ -269,8 +277,6 @@ class ValueDecoder:
             argument = find_loaded_class(whole.argument) if whole.argument else None
             if argument and (filled := _decoder_of_class(cls, self._create, argument)):
                 return self._restore(filled, cls, body, _NONE, name)
-            if whole.constructed and self._is_missing and is_model(cls):
-                return _construct(cls, body)
             return self._restore(own, cls, body, mark.restored or _NONE, name)
         if base := whole.find_base(records):
             problem = f"the {name} is a {whole.name}, which would arrive as {base}"

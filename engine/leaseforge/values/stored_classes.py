@@ -33,7 +33,7 @@ class StoredClass(msgspec.Struct, omit_defaults=True):
     argument: str = ""
     """For a generic class: the class that its type variable stands for."""
     constructed: bool = False
-    """True for a model that was built without validation, and would not pass it."""
+    """True for a model that validation would refuse or change, and that `model_construct` restores."""
 
     @classmethod
     def of(cls, real: type, path: Path = ()) -> Self:

@@ -41,6 +41,19 @@ class Parsed[T](Response):
     parsed: T | None = None
 
 
+class Flags(Response):
+    """OpenAI's client keeps an alias as an extra field too, which validation does not."""
+
+    self_harm: bool = Field(alias="self-harm")
+    details: Any = None
+
+    @classmethod
+    def model_construct(cls, **values):
+        flags = super().model_construct(**{"self-harm": values["self-harm"]})
+        flags.model_extra["self-harm"] = flags.self_harm
+        return flags
+
+
 class Stream[T]: ...
 
 
@@ -60,6 +73,9 @@ class Provider:
         self.calls += 1
         return self.response
 
+    def complete(self) -> Completion:
+        return self.create()
+
     def parse[T](self) -> Parsed[T]:
         return self.create()
 
@@ -73,6 +89,8 @@ class Provider:
     [
         ("create", Completion.model_construct(finish_reason="stop", text="Hi", new_field={"a": 1})),
         ("create", Completion.model_construct(finish_reason="a reason of another provider")),
+        ("complete", Completion.model_construct(finish_reason="a reason of another provider")),
+        ("create", Flags.model_construct(**{"self-harm": True})),
         ("parse", Parsed.model_construct(parsed=City(name="Oslo"))),
         ("parse_any", Parsed.model_construct(parsed=City(name="Oslo"))),
     ],
@@ -90,6 +108,13 @@ def test_call_of_a_provider_works_as_a_step_in_every_attempt(method, response, i
 
     assert (seen, provider.calls) == ([response, response], 1)
     assert seen[1].model_dump(exclude_unset=True).keys() == response.model_dump(exclude_unset=True).keys()
+
+
+def test_model_without_validation_arrives_as_a_result_but_not_as_a_signal():
+    invalid = Completion.model_construct(finish_reason="a reason of another provider")
+
+    assert as_result(invalid, Completion) == as_step(invalid, Completion | None) == invalid
+    assert as_signal(invalid, Completion) is REFUSED
 
 
 def test_clock_and_random_values_need_no_annotation():

@@ -135,6 +135,41 @@ async def test_job_waits_for_a_newer_version_unless_it_has_only_its_defaults(red
     assert not is_postponed or "but a newer version does" in stored.history[0].error.message
 
 
+@dataclass
+class ShortMail: ...
+
+
+@task(name="send", max_attempts=1)
+async def send_short(mail: ShortMail):
+    return "short"
+
+
+@task(name="welcome", max_attempts=1)
+async def welcome_everyone():
+    return "everyone"
+
+
+@pytest.mark.parametrize(
+    ("own", "job"),
+    [
+        (send_for_real, send_short.job(ShortMail())),
+        (old_welcome, welcome_everyone.job()),
+        (isolated_tasks.old_welcome, welcome_everyone.job()),
+    ],
+)
+async def test_job_without_a_required_name_waits_for_the_version_that_has_removed_it(redis_url, store, own, job):
+    async with a_worker(redis_url, own, lease_s=1.0) as worker:
+        await ready(worker)
+        await store.run(publish(job.task, age_ms=0))
+        await eventually(lambda: worker._tasks.changed_tasks)
+        [job_id] = await enqueue(store, job)
+
+        stored = await first_attempt(store, job_id)
+
+    assert (stored.history[0].outcome, stored.failures) == ("snoozed", 0)
+    assert "but a newer version does not" in stored.history[0].error.message
+
+
 def test_postponed_job_returns_at_any_moment_of_an_idle_workers_wait():
     delays = [for_newer_version(["dry_run"]).delay_ms / 1000 for _ in range(500)]
 

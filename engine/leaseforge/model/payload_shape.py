@@ -91,20 +91,38 @@ def find_new_names(payload: Any, own: Shape, other: Shape, *, with_defaults: boo
     A name whose value is the default in `other` counts only `with_defaults`.
     """
     names: set[str] = set()
+    for value, own_nodes, other_nodes in _list_objects(payload, own, other):
+        for name, item in value.items():
+            if not _find_fields(own_nodes, name):
+                defaults = {node.fields[name].default for node in other_nodes if name in node.fields}
+                if defaults and (with_defaults or defaults != {_digest(item)}):
+                    names.add(name)
+    return names
+
+
+def find_removed_names(payload: Any, own: Shape, other: Shape) -> set[str]:
+    """Returns the names without a default in `own` that both a decoded payload and `other` lack."""
+    return {
+        name
+        for value, own_nodes, other_nodes in _list_objects(payload, own, other)
+        for node in own_nodes
+        for name, field in node.fields.items()
+        if name not in value and not field.default and other_nodes and not _find_fields(other_nodes, name)
+    }
+
+
+def _list_objects(payload: Any, own: Shape, other: Shape) -> Iterator[tuple[dict[str, Any], list[Node], list[Node]]]:
+    """Yields the objects of a decoded payload, each with the nodes that describe it in both shapes."""
     pending: list[tuple[Any, Sequence[int], Sequence[int]]] = [(payload, own.roots, other.roots)]
     for value, own_places, other_places in pending:
         if isinstance(value, list):
             pending += [(item, own_places, other_places) for item in value if isinstance(item, dict | list)]
         elif isinstance(value, dict) and (own_nodes := own.find_nodes(own_places, value)):
             other_nodes = other.find_nodes(other_places, value)
+            yield value, own_nodes, other_nodes
             for name, item in value.items():
-                if not (own_fields := _find_fields(own_nodes, name)):
-                    defaults = {node.fields[name].default for node in other_nodes if name in node.fields}
-                    if defaults and (with_defaults or defaults != {_digest(item)}):
-                        names.add(name)
-                elif isinstance(item, dict | list) and (inner := _list_nodes(_find_fields(other_nodes, name))):
-                    pending.append((item, _list_nodes(own_fields), inner))
-    return names
+                if isinstance(item, dict | list) and (inner := _list_nodes(_find_fields(other_nodes, name))):
+                    pending.append((item, _list_nodes(_find_fields(own_nodes, name)), inner))
 
 
 def _find_fields(nodes: Iterable[Node], name: str) -> list[Field]:

@@ -1,12 +1,14 @@
 """Finds the jobs that are meant for a newer version of their task, so that a deploy drops no new field."""
 
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
+from typing import Any
 
 import msgspec
 
-from leaseforge.model.payload_shape import Shape, find_new_names
+from leaseforge.model.payload_shape import Shape, find_new_names, find_removed_names
 from leaseforge.model.task_options import TaskCatalog, TaskVersion, VersionState
 
 _RESTART_MS = 60_000
@@ -26,14 +28,19 @@ class ChangedTask:
 
     def find_new_names(self, payload: bytes, queue: str, *, with_defaults: bool) -> set[str]:
         """Returns the names in a payload that this worker lacks, and that a newer version in this queue has."""
+        return self._find_names(payload, queue, partial(find_new_names, with_defaults=with_defaults))
+
+    def find_removed_names(self, payload: bytes, queue: str) -> set[str]:
+        """Returns the names that this worker misses in a payload, and that a newer version in this queue lacks too."""
+        return self._find_names(payload, queue, find_removed_names)
+
+    def _find_names(self, payload: bytes, queue: str, find: Callable[[Any, Shape, Shape], set[str]]) -> set[str]:
         shapes = [shape for version, shape in self.newer if version.serves(queue) and _takes_jobs(version)]
         try:
             value = msgspec.json.decode(payload) if shapes else None
         except _UNREADABLE:
             return set()
-        return {
-            name for each in shapes for name in find_new_names(value, self.shape, each, with_defaults=with_defaults)
-        }
+        return {name for each in shapes for name in find(value, self.shape, each)}
 
 
 def find_changed_tasks(shapes: Mapping[str, Shape], catalog: TaskCatalog) -> dict[str, ChangedTask]:

@@ -107,6 +107,24 @@ def test_job_is_for_a_newer_version_if_it_sets_a_name_that_only_that_has(old, ne
     assert new_names(taking(old), taking(new), payload) == names
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "payload", "names"),
+    [
+        (NewRow, Row, {"id": 1}, {"dry_run"}),
+        (dict[str, list[NewRow]], dict[str, list[Row]], {"a": [{"id": 1}]}, {"dry_run"}),
+        (NewRow, Row, {"dry_run": True}, set()),
+        (Row, NewRow, {}, set()),
+        (NewRow, int, {"id": 1}, set()),
+    ],
+)
+def test_job_is_for_a_newer_version_if_it_lacks_a_name_that_this_has_removed(old, new, payload, names):
+    catalog = TaskCatalog("1", {"run": (version(taking(new), 2), version(taking(old), 1))})
+
+    changed = find_changed_tasks({"run": taking(old)}, catalog)["run"]
+
+    assert changed.find_removed_names(msgspec.json.encode(payload), "default") == names
+
+
 def test_parameter_beside_kwargs_follows_the_same_rule():
     old = shape_of(task(name="run")(lambda **more: None))
     new = shape_of(task(name="run")(lambda dry_run=False, **more: None))

@@ -16,6 +16,19 @@
     (next || byId("main"))?.focus({ preventScroll: !next });
   });
 
+  // The error of a refused form can be far from its button and from its first field.
+  function showFirstError(content) {
+    const field = content?.querySelector("[aria-invalid=true]");
+    field?.focus({ preventScroll: true });
+    field?.parentElement.scrollIntoView({ block: "center" });
+  }
+  showFirstError(document);
+  // On the window, so that a dialog has opened first.
+  addEventListener("htmx:after:swap", ({ detail: { ctx } }) => {
+    if (ctx.response?.raw.ok !== false) return;
+    showFirstError(typeof ctx.target === "string" ? document.querySelector(ctx.target) : ctx.target);
+  });
+
   // On a phone the tabs of Jobs and Admin scroll sideways.
   for (const tab of document.querySelectorAll("#states [aria-current], .titles > h1")) {
     tab.parentElement.scrollLeft = tab.offsetLeft - (tab.parentElement.clientWidth - tab.offsetWidth) / 2;

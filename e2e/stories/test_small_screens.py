@@ -159,3 +159,25 @@ def test_a_short_name_stays_whole_and_an_empty_column_takes_no_room(visit, produ
 
     console.open(f"/delayed?q=queue:{queue}")
     expect(console.page.get_by_role("columnheader")).to_have_text(["Select", "Job", "State", "Due"])
+
+
+@pytest.mark.parametrize(
+    ("path", "fields", "button"),
+    [
+        ("/jobs/new", {"type": "unknown", "at": "2020-01-01T00:00"}, "Create job"),
+        ("/new-user", {"username": "late", "ends_at": "2020-01-01T00:00"}, "Create user"),
+        ("/new-schedule", {"name": "late", "type": "echo", "cron": "never"}, "Save schedule"),
+    ],
+    ids=["page", "dialog", "reloaded page"],
+)
+def test_a_refused_form_shows_its_first_error(visit, path, fields, button):
+    console = visit(path, width=360)
+    for name, value in fields.items():
+        field = console.page.locator(f"#field-{name}")
+        field.fill(value)
+
+    with console.watch.expecting(400, 422):
+        console.page.get_by_role("button", name=button).click()
+        expect(console.page.locator(".field .wrong")).to_be_in_viewport(ratio=1)
+
+    expect(field).to_be_focused()

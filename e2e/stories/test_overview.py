@@ -10,6 +10,7 @@ from e2e.product import OPERATOR, running
 from leaseforge.core.transitions.actions.queues import pause_queue
 from leaseforge.model.keys import queue_key
 from leaseforge.model.states import JobState
+from tests.support.live_queue import LiveQueue
 from tests.support.raw_client import raw_client
 
 
@@ -90,6 +91,18 @@ def test_expired_jobs_open_an_incident_that_leads_to_them_and_can_be_marked_as_k
     expect(entry).to_have_count(0)
     console.go_to("Queues")
     expect(console.queue_row("codes")).to_contain_text("890 jobs expired in the last hour")
+
+
+@pytest.mark.slow
+def test_the_count_of_an_incident_stays_beside_its_button_on_a_phone(visit, site, queue):
+    with LiveQueue(site.redis_url, queue) as jobs:
+        jobs.add()
+        jobs.make_due(jobs.add(delay_ms=3_600_000), at_ms=jobs.now_ms() - 600_000)
+    entry = find_entry(visit(at=site, width=320), f"No worker runs {queue}")
+
+    unit = entry.get_by_text("jobs waiting or overdue").bounding_box()
+
+    assert unit["x"] + unit["width"] <= entry.get_by_role("link", name="See workers").bounding_box()["x"]
 
 
 @pytest.mark.slow

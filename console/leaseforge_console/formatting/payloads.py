@@ -28,6 +28,7 @@ _MAX_MASKED = 4 * _MAX_STRING
 """Characters of a long string that are masked to show its start."""
 _MAX_CARD_DIGITS = 19
 _TRUNCATED = "truncated"
+_CUT_STRING = re.compile(r'…" \([\d,]+ characters\)')
 _UNSAFE = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f"
     "\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f\u2028-\u202e\u2060-\u206f\u2800\u3164\ufeff\uffa0"
@@ -119,6 +120,8 @@ def _show_json(content: bytes, *, reveal: bool) -> Shown:
             lines.append("…")
             note = _TRUNCATED
             break
+        if _CUT_STRING.search(line):
+            note = _TRUNCATED
         lines.append(line)
     masked = sum(len(ANY_MASK.findall(line)) for line in lines)
     return Shown("\n".join(lines), len(content), 0 if reveal else masked, note)

@@ -1,3 +1,5 @@
+import json
+
 import pytest
 
 from leaseforge_console.formatting.json_tokens import tokens
@@ -109,3 +111,16 @@ def test_masked_container_ends_at_its_own_bracket_and_is_not_split_into_tokens()
     assert show(content, "application/json").text == f'{{\n  "password": "{MASK}",\n  "after": [1]\n}}'
     kinds = [token.kind for token in tokens(content.decode(), should_skip=lambda name, _: name == "password")]
     assert kinds[:5] == ["open", "name", "mark", "skipped", "mark"]
+
+
+@pytest.mark.parametrize(
+    ("value", "note"),
+    [
+        ("word " * 1000, "truncated"),
+        ({"report": "word " * 1000, "pages": 3}, "truncated"),
+        ('He wrote "…" (5,000 characters)', None),
+    ],
+    ids=["text", "member", "short text"],
+)
+def test_a_cut_string_is_reported_as_truncated(value: object, note: str | None) -> None:
+    assert show(json.dumps(value).encode(), JSON).note == note

@@ -72,6 +72,23 @@ def test_run_task_lists_the_hook_and_runs_it_with_the_failure():
     assert run_task(mark_failed.job(7)).result == [7, "open", None]
 
 
+@pytest.mark.parametrize(
+    ("raised", "stored"),
+    [
+        ("cannot read caf\udce9.pdf", "cannot read caf?.pdf"),
+        ("x" * 2000, "x" * 1021 + "…"),
+        ("no answer from https://ada:hunter2@example.com", "no answer from https://[masked]@example.com"),
+    ],
+    ids=["file name that is not UTF-8", "long", "password"],
+)
+def test_hook_gets_the_error_as_redis_would_store_it(raised, stored):
+    @task(on_failure=define(lambda: current_context().failure.error.message))
+    def read() -> None:
+        raise PermanentFailure(raised)
+
+    assert run_task(run_task(read.job()).on_failure).result == stored
+
+
 def test_run_task_lists_no_hook_while_the_job_may_still_complete():
     @task(on_failure=define(lambda: None), max_attempts=2)
     def flaky() -> None:

@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 
 from leaseforge import Client, Steps, Worker, task
 from leaseforge.core.queries.jobs import get_job_log
-from leaseforge.core.transitions.actions.jobs import delete_job
+from leaseforge.core.transitions.actions.jobs import delete_job, retry_job
 from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.core.transitions.actions.queues import configure_queue
 from leaseforge.core.transitions.claim.leases import progress_call
@@ -34,7 +34,7 @@ from tests.support.memory import (
     sweep_all,
     write_log,
 )
-from tests.support.steps import finish_part, save, stage, start, steps_of
+from tests.support.steps import finish_part, load, save, stage, start, start_children, steps_of
 
 pytestmark = pytest.mark.slow
 
@@ -522,6 +522,62 @@ def test_oldest_completed_job_with_a_large_value_goes_first(queue, share, cause)
         queue.sweep()
 
     assert stored(queue, "completed") == {small.id, newer.id}
+
+
+def complete_children(queue, results, **details):
+    """Completes a child with each result, a minute ago. Returns the ids of the parent and of the children."""
+    parent = start(queue)
+    ids = start_children(queue, parent, [queue.name] * len(results))
+    claims = {claim.id: claim for claim in queue.claim(len(ids))}
+    for child, result in zip(ids, results, strict=True):
+        queue.settle(claims[child], Outcome.COMPLETE, result=result, **details)
+    queue.age("completed", ids, 60_000)
+    return parent.id, ids
+
+
+@pytest.mark.parametrize(("share", "is_removed"), [(0.45, False), (0.65, True)])
+def test_completed_children_leave_room_for_the_next_workflow(queue, share, is_removed):
+    others = complete(queue, 2)
+    results = [b"1"] * 150 + [b"2" * 5000] * 10
+    parent, children = complete_children(queue, results)
+    fill_to(queue, share)
+
+    sweep_all(queue)
+
+    assert stored(queue, "completed") == {*others, *(children[:150] if is_removed else children)}
+    assert [child.result for child in steps_of(queue, parent)["map"].children] == results
+
+
+@pytest.mark.parametrize("reason", ["keep_result", "keep_for", "recent", "journal"])
+def test_completed_children_stay_for_the_same_reasons_as_other_jobs(queue, reason):
+    if reason == "journal":
+        queue.run(enable_journal(max_entries=1_000_000, when_full="refuse"))
+    _, children = complete_children(queue, [b"2" * 5000], keep_result_ms=DAY_MS if reason == "keep_result" else 0)
+    if reason == "keep_for":
+        queue.run(configure_queue(queue.name, {"keep_ms": DAY_MS}))
+    if reason == "recent":
+        queue.age("completed", children, -60_000)
+    fill_to(queue, 0.65)
+
+    sweep_all(queue)
+
+    assert stored(queue, "completed") == set(children)
+
+
+def test_retry_gets_the_results_that_a_parent_had_no_room_for(queue):
+    parent = start(queue)
+    assert save(queue, parent, "large", b"1" * 2**22) is ResultCode.OK
+    start_children(queue, parent, [queue.name] * 2)
+    children = queue.claim(2)
+    fill_to(queue, 0.9)
+    for child in children:
+        queue.settle(child, Outcome.COMPLETE, result=b"2" * 5000)
+    assert [child.state for child in steps_of(queue, parent.id)["map"].children] == ["refused", "cancelled"]
+
+    queue.settle(queue.claim_one(), Outcome.FAIL, **ERROR | {"permanent": "step_failed"})
+    queue.run(retry_job(parent.id, action_id="retry"))
+
+    assert [child.result for child in load(queue, queue.claim_one()).earlier_children["map"]] == [b"2" * 5000] * 2
 
 
 @pytest.mark.parametrize(("is_other_open", "state"), [(True, "retrying"), (False, "dead")])

@@ -11,7 +11,7 @@ TERMINAL = frozenset({"completed", "dead", "cancelled", "deleted"})
 PARTS = ("in", "out", "log", "history", "corrupt", "steps", "stream")
 """What may stand behind a job's record key."""
 SEQUENCE_DIGITS = 16
-MEMORY_CHECKS = ("room_seen_at", "no_room", "passed_kept")
+MEMORY_CHECKS = ("room_seen_at", "no_room", "passed_kept", "passed_child")
 """Fields of `meta` that only save Redis the work of checking its memory again."""
 
 

@@ -25,7 +25,7 @@
 -- uses queue, deletion, crash_budget, recover, promote, trim, take_dropped, roll_up, read_due_schedules
 -- defers load_job, recover_job, quarantine, follow_clock
 -- defers promote_due, return_held_jobs, remove_ended, delete_jobs, make_room, remove_large_jobs
--- defers count_excess_results, trim_without_results, find_rank, without_cancelling_jobs
+-- defers count_excess_results, trim_without_results, trim_children, find_rank, without_cancelling_jobs
 -- defers end_due_key_pauses, check_lines, flush_batches, flush_index
 
 local function end_due_pause(K)

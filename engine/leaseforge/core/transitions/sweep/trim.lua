@@ -98,6 +98,41 @@ local function trim_without_results(K, limit, keep, recent)
   return #keys, (remove_ended(K, 'completed', ids))
 end
 
+-- With its record. The 10,000 smaller ones that a queue keeps need at most 40 MB.
+local LARGE_CHILD_BYTES = 4096
+
+-- Removes the oldest of the larger completed children, which would keep the room from the next workflows. Their results
+-- are in their parents. `passed_child` is the last job that has stayed. Returns their number, and whether more may go.
+local function trim_children(K, limit, recent_ms)
+  local passed, ids, freed = redis.call('HGET', K.meta, 'passed_child'), {}, 0
+  local first = (passed and find_rank(K.completed, passed) or -1) + 1
+  local old = redis.call('ZCOUNT', K.completed, '-inf', '(' .. text(math.min(NOW - recent_ms, copied_until())))
+  if first >= old then
+    return 0, false
+  end
+  local needed = math.min(memory_above(DROP_LARGE_ABOVE), REMOVED_BYTES)
+  for _, id in ipairs(redis.call('ZRANGE', K.completed, text(first), text(math.min(first + limit, old) - 1))) do
+    local bytes = (read_record(id, 'reply_as') or {})[2] and completed_job_bytes(id) or 0
+    if bytes > LARGE_CHILD_BYTES then
+      ids[#ids + 1], freed = id, freed + bytes
+    else
+      passed = id
+    end
+    if freed >= needed then
+      break
+    end
+  end
+  if passed then
+    redis.call('HSET', K.meta, 'passed_child', passed)
+  end
+  local removed = remove_ended(K, 'completed', ids)
+  if removed > 0 then
+    memory.used = memory.used - freed
+    count_dropped('trimmed_early', removed)
+  end
+  return removed, freed >= REMOVED_BYTES or (first + limit < old and freed < needed)
+end
+
 local function without_cancelling_jobs(ids)
   local others = {}
   for _, id in ipairs(ids) do
@@ -134,6 +169,11 @@ local function trim(K, A)
   trim_large_jobs(K)
   local erased = trim_deleted(K, left)
   has_more = has_more or left == erased
+  if not has_more and not own[1] and not own[2] and memory_above(DROP_LARGE_ABOVE) then
+    local children
+    children, has_more = trim_children(K, left - erased, tonumber(A.recent_ms))
+    removed = removed + children
+  end
   if not has_more and memory_above(DROP_DETAILS_ABOVE, refused_bytes) then
     local early
     early, has_more = make_room(K, left - erased, tonumber(A.recent_ms), refused_bytes)

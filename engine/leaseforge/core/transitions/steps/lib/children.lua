@@ -115,8 +115,11 @@ local function receive_reply(id, child, outcome, mark)
   local name = read_step_value(id, 'open:' .. child)
   local step = name and read_step(id, name)
   local refusal = is_completed(outcome) and find_reply_refusal(id, parent[2], outcome)
+  -- A retry needs even a refused result, because trim.lua soon removes the child. That frees as much room.
+  local is_kept = is_completed(outcome)
+    and (not refusal or (#outcome <= LARGE_VALUE_BYTES and has_room(parent[2], outcome)))
   if not step then
-    if parent[1] ~= 'completed' and is_completed(outcome) and not refusal then
+    if parent[1] ~= 'completed' and is_kept then
       receive_late_result(id, parent[3], child, outcome, mark)
     end
     return
@@ -128,6 +131,9 @@ local function receive_reply(id, child, outcome, mark)
   else
     add_failure(id, name, child, refusal and failed_outcome('refused', 'bad_step', refusal) or outcome)
     step.has_failure, step.failures = true, step.size and int_or_zero(step.failures) + 1
+    if is_kept then
+      add_outcome(id, 'late:', child, outcome, mark)
+    end
   end
   if step.state == 'waiting' and (refusal or step.open <= 0) then
     if step.open > 0 then

@@ -13,7 +13,7 @@ from django.db.models.signals import post_migrate
 from leaseforge.client import default, eager_mode
 from leaseforge.common.config import EagerMode
 from leaseforge.django.aliases import default_options
-from leaseforge.django.table import prepare_table
+from leaseforge.django.table import create_table
 
 
 class LeaseforgeConfig(AppConfig):
@@ -29,7 +29,7 @@ class LeaseforgeConfig(AppConfig):
         """Applies the settings, and lets `migrate` create the table of pending jobs."""
         self._apply("TASKS")
         setting_changed.connect(self._apply)
-        post_migrate.connect(prepare_table)
+        post_migrate.connect(create_table)
 
     def _apply(self, setting: str, **_: Any) -> None:
         if setting != "TASKS":

@@ -82,21 +82,13 @@ def list_aliases() -> list[str]:
     return [alias for alias in declared_databases() if alias in connections]
 
 
-def prepare_table(using: str, plan: object = None, **_: Any) -> None:
-    """Runs after `migrate`, whose role may be the only one that can create tables, and after `flush`.
-
-    `flush` has no plan. It ends a test, whose jobs must not reach the next one. The rows of other processes stay,
-    because programs also send this signal themselves.
-    """
+def create_table(using: str, **_: Any) -> None:
+    """Runs after `migrate`, whose role may be the only one that can create tables."""
     if using in list_aliases() and (table := find_table(connections[using])):
         try:
             table.create()
         except TableRefused as error:
             table.log_refusal(error)
-            return
-        if plan is None and (receipts := table.state.own_receipts) and not table.is_in_transaction:
-            table.delete(list(receipts))
-            receipts.clear()
 
 
 def relay(alias: str, target: Target) -> int | None:

@@ -77,7 +77,6 @@ class Transaction:
     def _write_row(self, table: Table, pending: PendingJob, store: SyncStore) -> bool:
         if table.write(encode_rows([pending.job], str(store.address)), is_first=not self._has_rows):
             self._has_rows = True
-            table.state.own_receipts.append(pending.job.receipt)
             return True
         self._is_refused = True
         if table.dialect is POSTGRES:

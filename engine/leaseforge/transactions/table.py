@@ -2,7 +2,6 @@
 
 import logging
 from abc import ABC, abstractmethod
-from collections import deque
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -11,7 +10,6 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.model.limits import MAX_BULK
 from leaseforge.transactions.dialects import (
     FAILED_TRANSACTION,
     HAS_OTHER_OWNER,
@@ -58,8 +56,6 @@ class TableState:
     reported_at: float | None = None
     """When a relay has last logged a row that stays."""
     logged_codes: set[object] = field(default_factory=set)
-    own_receipts: deque[str] = field(default_factory=lambda: deque(maxlen=MAX_BULK))
-    """The latest rows that this process has written, for Django's `flush`."""
 
 
 class Table(ABC):

@@ -12,7 +12,6 @@ from uuid import uuid4
 from asgiref.sync import ThreadSensitiveContext, async_to_sync, sync_to_async
 from django.contrib.auth.models import Group
 from django.core.exceptions import ImproperlyConfigured
-from django.core.management import call_command
 from django.db import DatabaseError, IntegrityError, connection, connections, transaction
 from django.tasks.exceptions import TaskResultDoesNotExist
 from django.test import TestCase, TransactionTestCase
@@ -311,18 +310,6 @@ class WithCommits(Cases, TransactionTestCase):
 
         assert (count_stored(jobs), self.run_notes()) == (4, [1, 2, 3])
         assert "If a commit hook failed instead, a worker sends the job" in logs.output[0]
-
-    def test_flush_after_a_test_removes_only_the_rows_of_this_process(self):
-        table, foreign = DjangoTable(connection), ("foreign", "", None, 0, b"")
-        self.commit_in_outage()
-        assert table.write([foreign])
-        self.addCleanup(table.delete, ["foreign"])
-
-        call_command("migrate", verbosity=0)
-        assert len(table.read_page(0)) == 2
-        call_command("flush", verbosity=0, interactive=False, allow_cascade=True)
-
-        assert [row.receipt for row in table.read_page(0)] == ["foreign"]
 
     def test_refusal_at_the_commit_is_raised_and_loses_no_other_job(self):
         with self.assertRaises(IdempotencyConflict) as raised, self.assertLogs("leaseforge"), transaction.atomic():

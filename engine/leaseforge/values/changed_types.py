@@ -187,7 +187,7 @@ class ValueDecoder:
             return
         if (left := own.compare(value, body)) != _NONE:
             with suppress(Exception):  # a class can define any comparison
-                whole.constructed = is_model(cls) and (_construct(cls, body) == value) is True
+                whole.constructed = is_model(cls) and _is_restored(value, _construct(cls, body))
         if left is not None and left != _NONE:
             mark.revalidated |= left.revalidated
             mark.excluded, left.excluded = left.excluded, ""
@@ -359,6 +359,17 @@ def _decoder_of_class(cls: Any, create: Callable[[Any], Decode], argument: type 
 def _construct(model: Any, body: bytes) -> Any:
     """Builds a model without validation, as the clients of OpenAI and Anthropic build their responses."""
     return model.model_construct(**msgspec.json.decode(body))
+
+
+def _is_restored(value: Any, restored: Any) -> bool:
+    """Equal values can differ in their classes, as a `StrEnum` and its text do."""
+    if type(value) is not type(restored) or (value == restored) is not True:
+        return False
+    if is_model(type(value)):
+        return _is_restored(dict(value), dict(restored))
+    if isinstance(value, dict):
+        return all(type(key) is str and _is_restored(item, restored[key]) for key, item in value.items())
+    return not isinstance(value, list) or all(map(_is_restored, value, restored, strict=True))
 
 
 def _read_mark(text: str) -> _Mark:

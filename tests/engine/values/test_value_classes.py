@@ -7,12 +7,13 @@ import uuid
 from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from enum import StrEnum
 from types import ModuleType
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 import pytest
-from pydantic import BaseModel, ConfigDict, Field, RootModel
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, RootModel
 
 from leaseforge import JobHandle, JobRef, Steps, TaskError, named_job, task
 from leaseforge.core.catalog.search_fields import with_search_tags
@@ -115,6 +116,19 @@ def test_model_without_validation_arrives_as_a_result_but_not_as_a_signal():
 
     assert as_result(invalid, Completion) == as_step(invalid, Completion | None) == invalid
     assert as_signal(invalid, Completion) is REFUSED
+
+
+class Stage(StrEnum):
+    PAID = "paid"
+
+
+class Receipt(BaseModel):
+    stage: Stage
+    number: Annotated[str, AfterValidator(lambda number: f"shop-{number}")]
+
+
+def test_model_is_not_restored_without_validation_if_a_field_would_lose_its_class():
+    assert as_step(Receipt(stage="paid", number="1"), MISSING) is REFUSED
 
 
 def test_clock_and_random_values_need_no_annotation():

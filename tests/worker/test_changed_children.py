@@ -18,6 +18,7 @@ from leaseforge.steps.children import open_wait
 from leaseforge.testing import run_task
 from leaseforge.testing.task_runner import build_claim
 from tests.support.leaseforge_processes import start_worker
+from tests.support.live_queue import LiveQueue
 from tests.support.waiting import eventually
 from tests.worker import step_tasks
 from tests.worker.workers import a_worker, ended
@@ -216,7 +217,8 @@ def test_changed_children_that_an_operator_has_retried_are_not_replaced(redis_ur
 
 
 @pytest.mark.slow
-def test_changed_child_is_replaced_after_its_cancellation_has_arrived(redis_url):
+@pytest.mark.parametrize("has_lost_its_worker", [False, True])
+def test_changed_child_is_replaced_after_its_cancellation_has_arrived(redis_url, has_lost_its_worker):
     queue = "without-worker"
 
     @task
@@ -227,13 +229,15 @@ def test_changed_child_is_replaced_after_its_cancellation_has_arrived(redis_url)
     def parent() -> str:
         return Steps().call("pay", pay.using(queue=queue).job())
 
-    with Client(redis_url) as client:
+    with Client(redis_url) as client, LiveQueue(redis_url, queue) as old:
         job = client.enqueue(parent.job())
         Worker([parent], redis_url=redis_url).run_until_idle()
-        client.cancel(job)
+        if has_lost_its_worker:
+            old.expire(old.claim_one().id)
+        client.cancel(job, interrupt=False)
         client.requeue(job)
         queue = "default"
         Worker([parent, pay], redis_url=redis_url).run_until_idle(skip_delays=True)
 
         assert client.result(job, timeout=0) == "default"
-        assert client.queue("without-worker").counts["cancelled"] == 1
+        assert client.queue(old.name).counts["ready"] == 0

@@ -15,15 +15,7 @@
 -- ARGV[5] may_fence      int  1 if a job with an expired lease ends at once
 -- returns answer (ok, already_done, not_found, conflict), the job's state
 -- flags allow-oom
--- uses queue, lost_lease
-
-local function has_lost_lease(K, id)
-  if tonumber(redis.call('ZSCORE', K.running, id) or 0) > NOW then
-    return false
-  end
-  local meta = redis.call('HMGET', K.meta, 'recover_from', 'lease_ms')
-  return NOW >= (stored_time(meta[1], int_or_zero(meta[2])) or 0)
-end
+-- uses queue, lost_lease, lease_check
 
 local function cancel(K, A)
   check_sets(K)

@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 
 from leaseforge import Client, Steps, Worker, task
 from leaseforge.core.queries.jobs import get_job_log
-from leaseforge.core.transitions.actions.jobs import delete_job, retry_job
+from leaseforge.core.transitions.actions.jobs import cancel_job, delete_job, retry_job
 from leaseforge.core.transitions.actions.journal_setting import enable_journal
 from leaseforge.core.transitions.actions.queues import configure_queue
 from leaseforge.core.transitions.claim.leases import progress_call
@@ -598,6 +598,23 @@ def test_map_waits_for_the_room_of_another_without_using_an_attempt(queue, is_ot
         Worker([work], redis_url=queue.url).run_until_idle()
 
         assert client.job(second).state == state
+
+
+@pytest.mark.parametrize(("second", "starts"), [("beside", False), ("after", True), ("inside", True)])
+def test_open_map_holds_room_for_its_results(queue, second, starts):
+    first = start(queue)
+    with LiveQueue(queue.url) as there:
+        queue.settle(first, Outcome.SUSPEND, wait=stage(queue, first, there, 5))
+        if second == "after":
+            queue.run(cancel_job(first.id, action_id="cancel"))
+        if second == "inside":
+            start_children(queue, start(queue), [queue.name])
+        else:
+            queue.add()
+        job = queue.claim_one()
+        queue.raw.config_set("maxmemory", int((queue.raw.info("memory")["used_memory"] + 2**22) / 0.6))
+
+        assert stage(queue, job, there, 5).pages == (1 if starts else ResultCode.CONFLICT)
 
 
 def test_worker_retries_a_map_without_room_and_gives_up_a_step_without_room(queue):

@@ -2,6 +2,7 @@
 --
 -- No child starts yet. The suspension starts all pages, so a crash before it starts none. Safe to repeat.
 -- The map needs room for the records of all its children, and of those that other maps of the queue are starting.
+-- The open maps of the queue also need room for their results. A child ignores that, because they may be waiting for it.
 --
 -- keys guard, meta, counts, completed
 -- ARGV[1] id     text  the job
@@ -17,7 +18,10 @@
 
 -- About the memory of the children of one page, without their payloads.
 local PAGE_BYTES = 120000
+-- The room that an open map holds for the results of its children.
+local RESULT_BYTES = 8388608
 local MAX_COUNTED_MAPS = 1000
+local MAPS_LISTED_MS = 86400000
 -- A map can wait for its retry, so callers get this long to read a large result before it makes room.
 local MIN_AGE_MS = 60000
 -- The room of a map is free this long after its end, at the latest.
@@ -29,6 +33,20 @@ local function count_unstarted_pages()
     pages = pages + tonumber(entries[i])
   end
   return pages
+end
+
+-- Returns the other jobs whose large map is open or about to open, and forgets the rest.
+local function list_open_maps(own_id)
+  local key, open = PREFIX .. 'index:maps', {}
+  for _, id in ipairs(redis.call('ZRANGE', key, 0, MAX_COUNTED_MAPS - 1)) do
+    local state, children = unpack(read_record(id, 'children') or {})
+    if id ~= own_id and (state == 'running' or (state == 'scheduled' and children)) then
+      open[#open + 1] = id
+    else
+      redis.call('ZREM', key, id)
+    end
+  end
+  return open
 end
 
 local function note_map(K, id)
@@ -52,13 +70,21 @@ local function stage_children(K, A)
     return 'fenced'
   end
   prepare_steps(job)
-  local reserved = (count_unstarted_pages() + tonumber(A.pages)) * PAGE_BYTES
+  local open = tonumber(A.number) <= 1 and not job.reply_as and list_open_maps(job.id) or {}
+  local reserved = (count_unstarted_pages() + tonumber(A.pages)) * PAGE_BYTES + #open * RESULT_BYTES
   remove_large_jobs(K, MIN_AGE_MS, NO_LARGE_MAP_ABOVE, reserved)
   if memory_above(NO_LARGE_MAP_ABOVE, reserved) then
     remove_staged_pages(job.id)
+    if open[1] then
+      note_map(K, open[1])
+    end
     return will_free_room(K) and 'conflict' or 'full'
   elseif A.number == '0' then
     return 'ok'
+  end
+  if A.number == '1' then
+    redis.call('ZADD', PREFIX .. 'index:maps', NOW_TEXT, job.id)
+    redis.call('PEXPIRE', PREFIX .. 'index:maps', text(MAPS_LISTED_MS))
   end
   if A.number == A.pages then
     note_map(K, job.id)

@@ -106,7 +106,7 @@ def find_live_children(children: Sequence[Child]) -> Plan[frozenset[str]]:
 def _find_children(children: Sequence[Child]) -> Plan[dict[str, _Found]]:
     found: dict[str, _Found] = {}
     for name, ids in _by_queue((child.queue, child.id) for child in children).items():
-        outcomes = yield from read_children_call(name, ids)
+        outcomes = yield from read_children_call(name, ids, for_retry=True)
         found |= {job_id: _Found(name, outcome) for job_id, outcome in outcomes.items()}
     return found | (yield from search_all_queues([job_id for job_id in found if found[job_id].outcome == _MISSING]))
 
@@ -162,13 +162,13 @@ def pick_children_call(queue: str, *, at_once: bool) -> Call[list[OpenChild]]:
     return script_call("pick_children", queue, args, read)
 
 
-def read_children_call(queue: str, ids: Sequence[str]) -> Call[dict[str, bytes]]:
+def read_children_call(queue: str, ids: Sequence[str], *, for_retry: bool = False) -> Call[dict[str, bytes]]:
     """The outcome of each child with its mark, or open, or missing."""
 
     def read(raw: Sequence[tuple[bytes, bytes]]) -> dict[str, bytes]:
         return dict(zip(ids, (add_mark(outcome, mark.decode(errors="replace")) for outcome, mark in raw), strict=True))
 
-    return script_call("read_children", queue, (), read, ids)
+    return script_call("read_children", queue, (("for_retry", int(for_retry)),), read, ids)
 
 
 def retry_children_call(queue: str, ids: Sequence[str], *, action_id: str) -> Call[dict[str, bytes]]:

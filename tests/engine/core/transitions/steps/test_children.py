@@ -209,6 +209,21 @@ def check(queue: LiveQueue) -> int:
     return queue.run(checks.check_children(queue.name, at_once=True))
 
 
+def test_a_check_leaves_time_to_a_cancelled_child_whose_lease_has_expired(
+    live_queue: LiveQueue, there: LiveQueue
+) -> None:
+    parent, (child,) = parent_with_children(live_queue, there, 1)
+    claim = there.claim_one()
+    there.run(cancel_job(child, action_id="cancel", interrupt=False))
+    there.expire(child)
+
+    assert check(live_queue) == 0
+
+    there.settle(claim, Outcome.COMPLETE)
+    forward(there)
+    assert steps_of(live_queue, parent)["map"].state is StepState.DONE
+
+
 def test_a_check_reaches_every_parent_whose_reply_was_lost(
     live_queue: LiveQueue, there: LiveQueue, monkeypatch: pytest.MonkeyPatch
 ) -> None:

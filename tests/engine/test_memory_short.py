@@ -600,13 +600,15 @@ def test_map_waits_for_the_room_of_another_without_using_an_attempt(queue, is_ot
         assert client.job(second).state == state
 
 
-@pytest.mark.parametrize(("second", "starts"), [("beside", False), ("after", True), ("inside", True)])
+@pytest.mark.parametrize(("second", "starts"), [("beside", False), ("after", True), ("later", True), ("inside", True)])
 def test_open_map_holds_room_for_its_results(queue, second, starts):
     first = start(queue)
     with LiveQueue(queue.url) as there:
         queue.settle(first, Outcome.SUSPEND, wait=stage(queue, first, there, 5))
         if second == "after":
             queue.run(cancel_job(first.id, action_id="cancel"))
+        if second == "later":
+            queue.raw.zincrby(queue.key("index:maps"), -300_000, first.id)
         if second == "inside":
             start_children(queue, start(queue), [queue.name])
         else:

@@ -2,7 +2,7 @@
 --
 -- No child starts yet. The suspension starts all pages, so a crash before it starts none. Safe to repeat.
 -- The map needs room for the records of all its children, and of those that other maps of the queue are starting.
--- The open maps of the queue also need room for their results. A child ignores that, because they may be waiting for it.
+-- The newest open maps of the queue also hold room for their results. A child ignores that, because they may wait for it.
 --
 -- keys guard, meta, counts, completed
 -- ARGV[1] id     text  the job
@@ -18,10 +18,11 @@
 
 -- About the memory of the children of one page, without their payloads.
 local PAGE_BYTES = 120000
--- The room that an open map holds for the results of its children.
+-- The room that an open map holds for the results of its children. It ends early, because a map can stay open for days,
+-- or wait for another map.
 local RESULT_BYTES = 8388608
+local RESULT_ROOM_MS = 300000
 local MAX_COUNTED_MAPS = 1000
-local MAPS_LISTED_MS = 86400000
 -- A map can wait for its retry, so callers get this long to read a large result before it makes room.
 local MIN_AGE_MS = 60000
 -- The room of a map is free this long after its end, at the latest.
@@ -35,9 +36,10 @@ local function count_unstarted_pages()
   return pages
 end
 
--- Returns the other jobs whose large map is open or about to open, and forgets the rest.
+-- Returns the other jobs that hold room for results, and forgets the rest.
 local function list_open_maps(own_id)
   local key, open = PREFIX .. 'index:maps', {}
+  redis.call('ZREMRANGEBYSCORE', key, '-inf', text(NOW - RESULT_ROOM_MS))
   for _, id in ipairs(redis.call('ZRANGE', key, 0, MAX_COUNTED_MAPS - 1)) do
     local state, children = unpack(read_record(id, 'children') or {})
     if id ~= own_id and (state == 'running' or (state == 'scheduled' and children)) then
@@ -84,7 +86,7 @@ local function stage_children(K, A)
   end
   if A.number == '1' then
     redis.call('ZADD', PREFIX .. 'index:maps', NOW_TEXT, job.id)
-    redis.call('PEXPIRE', PREFIX .. 'index:maps', text(MAPS_LISTED_MS))
+    redis.call('PEXPIRE', PREFIX .. 'index:maps', text(RESULT_ROOM_MS))
   end
   if A.number == A.pages then
     note_map(K, job.id)

@@ -94,10 +94,12 @@ local function completed_job_bytes(id)
   return RECORD_BYTES + int_or_zero(step_bytes) + payload_bytes + result_bytes
 end
 
--- Postgres has the jobs that ended before the returned time. A journal that accepts gaps holds nothing back.
-local function copied_until()
+-- Returns the upper bound of a range of end times. Its jobs are older than `age_ms`, and the journal has copied them.
+-- A journal that accepts gaps holds nothing back.
+local function removable_before(age_ms)
   local _, when_full = journal_setting()
-  return when_full == 'refuse' and int_or_zero(string.match(read_meta().journaled or '', '^%d+')) or NOW
+  local copied_until = when_full == 'refuse' and int_or_zero(string.match(read_meta().journaled or '', '^%d+')) or NOW
+  return '(' .. text(math.min(NOW - age_ms, copied_until))
 end
 
 local MAX_LARGE_JOBS = 20
@@ -121,7 +123,7 @@ local function remove_large_jobs(K, age_ms, share, extra_bytes)
   if not memory_above(share, extra_bytes) or read_meta().keep or read_meta().keep_ms then
     return
   end
-  local key, before, ids = PREFIX .. 'index:large', '(' .. text(math.min(NOW - age_ms, copied_until())), {}
+  local key, before, ids = PREFIX .. 'index:large', removable_before(age_ms), {}
   for _, id in ipairs(ignore_damage(redis.pcall('ZRANGE', key, '-inf', before, 'BYSCORE', 'LIMIT', 0, MAX_LARGE_JOBS))) do
     if memory_above(share, extra_bytes) then
       local bytes = redis.call('ZSCORE', K.completed, id) and completed_job_bytes(id) or 0
@@ -201,7 +203,7 @@ local function trim_early(K, limit, recent_ms, expected, refused_bytes)
   if needed <= 0 or read_meta().keep or read_meta().keep_ms then
     return 0, false
   end
-  local jobs = redis.call('ZCOUNT', K.completed, '-inf', '(' .. text(math.min(NOW - recent_ms, copied_until())))
+  local jobs = redis.call('ZCOUNT', K.completed, '-inf', removable_before(recent_ms))
   local removable = jobs > 0 and estimate_removable(K, jobs) or 0
   if removable - allowance(refused_bytes) < (memory_above(1, refused_bytes) or 0) then
     -- The refused call would still not fit, so no job goes for it.

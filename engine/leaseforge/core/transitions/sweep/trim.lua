@@ -106,7 +106,7 @@ local LARGE_CHILD_BYTES = 4096
 local function trim_children(K, limit, recent_ms)
   local passed, ids, freed = redis.call('HGET', K.meta, 'passed_child'), {}, 0
   local first = (passed and find_rank(K.completed, passed) or -1) + 1
-  local old = redis.call('ZCOUNT', K.completed, '-inf', '(' .. text(math.min(NOW - recent_ms, copied_until())))
+  local old = redis.call('ZCOUNT', K.completed, '-inf', removable_before(recent_ms))
   if first >= old then
     return 0, false
   end

@@ -130,7 +130,7 @@ def find_replaced(suspension: Suspension, earlier: Sequence[Child]) -> tuple[Chi
 
 
 def reopen(earlier: Sequence[Child], live: frozenset[str]) -> list[Child]:
-    """Takes back the stored failures of the `live` children: an operator has retried them, or they outran a cancel."""
+    """Clears the stored failures of the `live` children. They were retried, or have completed despite a cancel."""
     return [
         replace(child, state="open", error=None) if child.id in live and child.error else child for child in earlier
     ]

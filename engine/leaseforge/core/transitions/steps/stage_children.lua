@@ -2,7 +2,8 @@
 --
 -- No child starts yet. The suspension starts all pages, so a crash before it starts none. Safe to repeat.
 -- The map needs room for the records of all its children, and of those that other maps of the queue are starting.
--- The newest open maps of the queue also hold room for their results. A child ignores that, because they may wait for it.
+-- The newest open maps of the queue also reserve room for their results. The map of a child job ignores these
+-- reservations, because one of those maps may be waiting for the child.
 --
 -- keys guard, meta, counts, completed
 -- ARGV[1] id     text  the job
@@ -18,9 +19,9 @@
 
 -- About the memory of the children of one page, without their payloads.
 local PAGE_BYTES = 120000
--- The room that an open map holds for the results of its children. It ends early, because a map can stay open for days,
--- or wait for another map.
+-- An open map reserves this much for the results of its children.
 local RESULT_BYTES = 8388608
+-- The reservation expires, because a map can stay open for days, or wait for another map.
 local RESULT_ROOM_MS = 300000
 local MAX_COUNTED_MAPS = 1000
 -- A map can wait for its retry, so callers get this long to read a large result before it makes room.

@@ -98,11 +98,12 @@ local function trim_without_results(K, limit, keep, recent)
   return #keys, (remove_ended(K, 'completed', ids))
 end
 
--- With its record. The 10,000 smaller ones that a queue keeps need at most 40 MB.
+-- This size includes the record. Smaller children stay, because 10,000 of them need at most 40 MB.
 local LARGE_CHILD_BYTES = 4096
 
--- Removes the oldest of the larger completed children, which would keep the room from the next workflows. Their results
--- are in their parents. `passed_child` is the last job that has stayed. Returns their number, and whether more may go.
+-- Removes the oldest completed children over LARGE_CHILD_BYTES, to make room for new workflows. Their parents have the
+-- results. Returns the number of removed jobs, and whether another call may remove more.
+-- `passed_child` is the last job that has stayed. The next call starts behind it.
 local function trim_children(K, limit, recent_ms)
   local passed, ids, freed = redis.call('HGET', K.meta, 'passed_child'), {}, 0
   local first = (passed and find_rank(K.completed, passed) or -1) + 1

@@ -115,7 +115,7 @@ local function receive_reply(id, child, outcome, mark)
   local name = read_step_value(id, 'open:' .. child)
   local step = name and read_step(id, name)
   local refusal = is_completed(outcome) and find_reply_refusal(id, parent[2], outcome)
-  -- A retry needs even a refused result, because trim.lua soon removes the child. That frees as much room.
+  -- A refused result is kept for a retry, because trim.lua soon removes the child and its copy.
   local is_kept = is_completed(outcome)
     and (not refusal or (#outcome <= LARGE_VALUE_BYTES and has_room(parent[2], outcome)))
   if not step then

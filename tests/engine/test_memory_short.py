@@ -20,6 +20,7 @@ from leaseforge.features.journal.changes import read_changes, trim_changes
 from leaseforge.model.errors import StoreFull
 from leaseforge.model.states import JobState, ResultCode
 from leaseforge.model.validation import new_job
+from tests.engine.core.transitions.sweep.test_trim import ended
 from tests.engine.test_memory_full import full_server  # noqa: F401
 from tests.support.audit import differences
 from tests.support.live_queue import LiveQueue, settlement, trim_call
@@ -70,6 +71,44 @@ def test_nothing_is_dropped_below_70_percent(queue):
     fill_to(queue, 0.68)
 
     assert_sweeps_drop_nothing(queue)
+
+
+def test_result_stays_for_ten_minutes_while_later_jobs_without_one_go(queue):
+    reports, letters = ended(queue, 3), ended(queue, 5, result=b"")
+    for place, job_id in enumerate([*reports, *letters]):
+        queue.age("completed", [job_id], 590_000 - 1000 * place)
+
+    calls = [queue.run(trim_call(queue.name, limit=2, keep=1)) for _ in range(5)]
+
+    assert calls == [(0, True), (1, True), (2, True), (1, False), (0, False)]
+    assert queue.snapshot().job_ids("completed") == [*reports, letters[-1]]
+    queue.age("completed", reports[:2], 610_000)
+    assert queue.run(trim_call(queue.name, keep=1)) == (2, False)
+
+
+@pytest.mark.parametrize(("own", "kept"), [({}, 10), ({"keep": 2}, 2), ({"keep_ms": 60_000}, 0)])
+def test_results_stay_up_to_ten_times_the_count_unless_the_queue_has_its_own_limit(queue, own, kept):
+    queue.age("completed", ended(queue, 12), 120_000)
+    if own:
+        queue.run(configure_queue(queue.name, own))
+
+    queue.run(trim_call(queue.name, keep=1))
+
+    assert len(queue.snapshot().job_ids("completed")) == kept
+
+
+@pytest.mark.parametrize("cause", ["much used", "INFO refused"])
+def test_results_beyond_the_count_go_if_redis_has_no_known_limit_and_may_be_full(queue, cause):
+    queue.age("completed", ended(queue, 3), 120_000)
+    if cause == "much used":
+        queue.raw.setrange("ballast", 2**27, b"x")
+    else:
+        queue.raw.acl_setuser("default", enabled=True, commands=["-info"])
+
+    try:
+        assert queue.run(trim_call(queue.name, keep=1)) == (2, False)
+    finally:
+        queue.raw.acl_setuser("default", enabled=True, commands=["+info"])
 
 
 @pytest.mark.parametrize(("share", "removed"), [(0.45, 0), (0.55, 2)])

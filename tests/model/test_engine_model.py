@@ -53,6 +53,9 @@ def without_early_drops(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """
     memory, shares = re.subn(r"(_ABOVE = )0\.\d+", r"\1math.huge", SCRIPTS.source("memory"))
     assert shares
+    # The databases of other tests use memory too.
+    memory, sizes = re.subn(r"(_BELOW_BYTES = )\d+", r"\1math.huge", memory)
+    assert sizes
     changed = ScriptLibrary(files("leaseforge"))
     monkeypatch.setattr(changed, "source", lambda name: memory if name == "memory" else SCRIPTS.source(name))
     monkeypatch.setattr(SCRIPTS, "load", changed.load)

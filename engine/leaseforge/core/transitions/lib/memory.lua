@@ -43,6 +43,17 @@ local function memory_above(share, extra_bytes)
   return memory.limit > 0 and excess > 0 and excess or nil
 end
 
+-- Well below the shares at which large maps wait and other data goes.
+local KEEP_RESULTS_BELOW = 0.5
+-- A server that reports no limit may still have a small one, and no other rule would free its memory.
+local KEEP_RESULTS_BELOW_BYTES = 134217728
+
+-- Returns whether a queue may keep results beyond its count. False if the server refuses INFO.
+local function has_room_for_results()
+  local used, limit = read_memory().used, read_memory().limit
+  return used > 0 and used < (limit > 0 and KEEP_RESULTS_BELOW * limit or KEEP_RESULTS_BELOW_BYTES)
+end
+
 local function is_large(step_bytes, value)
   return #value > LARGE_VALUE_BYTES or (value ~= '' and int_or_zero(step_bytes) + #value > LARGE_TOTAL_BYTES)
 end

@@ -49,8 +49,6 @@ end
 
 local KEEP_RESULT_MS = 600000
 local RESULTS_FACTOR = 10
--- Well below the shares at which large maps wait and other data goes: see lib/memory.lua.
-local KEEP_RESULTS_BELOW = 0.5
 
 -- Returns how many of the oldest completed jobs must go even if they have a result. `excess` jobs are beyond `keep`.
 local function count_excess_results(K, excess, keep)
@@ -154,7 +152,7 @@ local function trim(K, A)
     end
     local expired = age and redis.call('ZCOUNT', K[state], '-inf', '(' .. text(NOW - age)) or 0
     local excess = keep and redis.call('ZCARD', K[state]) - keep or 0
-    local keeps_results = state == 'completed' and excess > 0 and not own[2] and not memory_above(KEEP_RESULTS_BELOW)
+    local keeps_results = state == 'completed' and excess > 0 and not own[2] and has_room_for_results()
     local amount = math.min(left, math.max(expired, keeps_results and count_excess_results(K, excess, keep) or excess))
     if amount > 0 then
       local ids = redis.call('ZRANGE', K[state], '-inf', recent, 'BYSCORE', 'LIMIT', 0, amount)

@@ -98,30 +98,6 @@ def test_jobs_beyond_the_count_are_removed_oldest_first(live_queue: LiveQueue) -
     assert live_queue.snapshot().job_ids("completed") == ids[2:]
 
 
-def test_result_stays_for_ten_minutes_while_later_jobs_without_one_go(live_queue):
-    reports, letters = ended(live_queue, 3), ended(live_queue, 5, result=b"")
-    for place, job_id in enumerate([*reports, *letters]):
-        live_queue.age("completed", [job_id], 590_000 - 1000 * place)
-
-    calls = [live_queue.run(trim_call(live_queue.name, limit=2, keep=1)) for _ in range(5)]
-
-    assert calls == [(0, True), (1, True), (2, True), (1, False), (0, False)]
-    assert live_queue.snapshot().job_ids("completed") == [*reports, letters[-1]]
-    live_queue.age("completed", reports[:2], 610_000)
-    assert live_queue.run(trim_call(live_queue.name, keep=1)) == (2, False)
-
-
-@pytest.mark.parametrize(("own", "kept"), [({}, 10), ({"keep": 2}, 2), ({"keep_ms": 60_000}, 0)])
-def test_results_stay_up_to_ten_times_the_count_unless_the_queue_has_its_own_limit(live_queue, own, kept):
-    live_queue.age("completed", ended(live_queue, 12), 120_000)
-    if own:
-        live_queue.run(configure_queue(live_queue.name, own))
-
-    live_queue.run(trim_call(live_queue.name, keep=1))
-
-    assert len(live_queue.snapshot().job_ids("completed")) == kept
-
-
 def test_only_jobs_of_the_last_ten_seconds_are_kept_beyond_the_count(live_queue: LiveQueue) -> None:
     ids = ended(live_queue, 5)
     live_queue.age("completed", ids[:1], 9_000)

@@ -18,6 +18,9 @@ local function retry_children(K, A)
     elseif job.state == 'deleted' then
       answer = 'missing'
     elseif job.state == 'cancelled' and int_or_zero(job.attempts) == 0 then
+      if job.hook_id then
+        withdraw_hook(job)
+      end
       discard(job, A.action_id, '', '1')
       count('deleted')
       answer = 'missing'

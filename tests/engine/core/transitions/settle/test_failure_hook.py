@@ -9,6 +9,7 @@ from leaseforge.core.transitions.actions import jobs as actions
 from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.core.transitions.outbox.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.core.transitions.steps.children import retry_children_call
 from leaseforge.features.journal.changes import read_records, restore_jobs
 from leaseforge.model.failure_hook import JobFailure, read_failure
 from leaseforge.model.jobs import JobError
@@ -158,6 +159,17 @@ def test_retry_cancels_the_waiting_hook_and_the_next_failure_enqueues_another(li
 
     assert hooks.state(first) is JobState.CANCELLED
     assert hooks.ready() == [live_queue.job(job_id).hook_id]
+
+
+def test_retry_of_a_parent_cancels_the_hook_of_a_child_that_never_started(live_queue, hooks):
+    job_id = add(live_queue)
+    cancel(live_queue, job_id)
+    hook_id = live_queue.job(job_id).hook_id
+
+    assert live_queue.run(retry_children_call("line", [job_id], action_id="retry")) == {job_id: b"missing"}
+    live_queue.run(forward_follow_ups("line"))
+
+    assert hooks.state(hook_id) is JobState.CANCELLED
 
 
 def test_hook_gets_no_error_that_a_later_step_has_overcome(live_queue, hooks):

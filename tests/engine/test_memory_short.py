@@ -639,6 +639,16 @@ def test_map_waits_for_the_room_of_another_without_using_an_attempt(queue, is_ot
         assert client.job(second).state == state
 
 
+def test_map_of_a_child_does_not_wait_for_the_room_of_its_parent(queue):
+    parent = start(queue)
+    queue.settle(parent, Outcome.SUSPEND, wait=stage(queue, parent, queue, 1))
+    queue.run(forward_follow_ups(queue.name))
+    child, other = queue.claim_one(), start(queue)
+    fill_to(queue, 0.65)
+
+    assert [stage(queue, job, queue, 5).pages for job in (other, child)] == [ResultCode.CONFLICT, ResultCode.FULL]
+
+
 @pytest.mark.parametrize(("second", "starts"), [("beside", False), ("after", True), ("later", True), ("inside", True)])
 def test_open_map_holds_room_for_its_results(queue, second, starts):
     first = start(queue)

@@ -37,7 +37,7 @@ local function count_unstarted_pages()
   return pages
 end
 
--- Returns the other jobs that hold room for results, and forgets the rest.
+-- Returns the other jobs that hold room for results, the oldest first, and forgets the rest.
 local function list_open_maps(own_id)
   local key, open = PREFIX .. 'index:maps', {}
   redis.call('ZREMRANGEBYSCORE', key, '-inf', text(NOW - RESULT_ROOM_MS))
@@ -56,9 +56,12 @@ local function note_map(K, id)
   redis.call('HSET', K.meta, 'last_map', id .. ' ' .. NOW_TEXT)
 end
 
--- Returns whether the last map that got room is open, or has ended only lately.
-local function will_free_room(K)
+-- Returns whether the last map that got room is open, or has ended only lately. A map that waits for `job` frees nothing.
+local function will_free_room(K, job)
   local id, seen_at = string.match(read_meta().last_map or '', '^(%S+) (%d+)$')
+  if job.reply_as and (id == job.parent or id == job.root) then
+    return false
+  end
   local last = id and redis.pcall('HMGET', record_key(id), 'state', 'children') or {}
   if last[1] == 'scheduled' and last[2] then
     note_map(K, id)
@@ -79,9 +82,9 @@ local function stage_children(K, A)
   if memory_above(NO_LARGE_MAP_ABOVE, reserved) then
     remove_staged_pages(job.id)
     if open[1] then
-      note_map(K, open[1])
+      note_map(K, open[#open])
     end
-    return will_free_room(K) and 'conflict' or 'full'
+    return will_free_room(K, job) and 'conflict' or 'full'
   elseif A.number == '0' then
     return 'ok'
   end

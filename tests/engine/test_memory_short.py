@@ -563,14 +563,16 @@ def test_oldest_completed_job_with_a_large_value_goes_first(queue, share, cause)
     assert stored(queue, "completed") == {small.id, newer.id}
 
 
-def complete_children(queue, results, **details):
+def complete_children(queue, results, *, there=None, step_result=LARGE, **details):
     """Completes a child with each result, a minute ago. Returns the ids of the parent and of the children."""
-    parent = start(queue)
-    ids = start_children(queue, parent, [queue.name] * len(results))
-    claims = {claim.id: claim for claim in queue.claim(len(ids))}
+    parent, there = start(queue), there or queue
+    save(queue, parent, "download", step_result)
+    ids = start_children(queue, parent, [there.name] * len(results))
+    queue.run(forward_follow_ups(queue.name))
+    claims = {claim.id: claim for claim in there.claim(len(ids))}
     for child, result in zip(ids, results, strict=True):
-        queue.settle(claims[child], Outcome.COMPLETE, result=result, **details)
-    queue.age("completed", ids, 60_000)
+        there.settle(claims[child], Outcome.COMPLETE, result=result, **details)
+    there.age("completed", ids, 60_000)
     return parent.id, ids
 
 
@@ -585,6 +587,35 @@ def test_completed_children_leave_room_for_the_next_workflow(queue, share, is_re
 
     assert stored(queue, "completed") == {*others, *(children[:150] if is_removed else children)}
     assert [child.result for child in steps_of(queue, parent)["map"].children] == results
+
+
+@pytest.mark.parametrize("name", ["line", "parts"])
+@pytest.mark.parametrize("is_large", [False, True])
+def test_completed_children_go_early_only_for_large_workflows(queue, name, is_large):
+    with LiveQueue(queue.url, name) as there:
+        there = queue if name == queue.name else there
+        _, children = complete_children(queue, [b"2" * 5000], there=there, step_result=LARGE if is_large else b"1")
+        fill_to(there, 0.65)
+
+        sweep_all(there)
+
+        assert stored(there, "completed") == (set() if is_large else set(children))
+
+
+def test_completed_children_of_a_large_map_go_early(queue):
+    parent = start(queue)
+    with LiveQueue(queue.url, "parts") as there:
+        queue.settle(parent, Outcome.SUSPEND, wait=stage(queue, parent, there, 1))
+        while queue.run(forward_follow_ups(queue.name)).left:
+            pass
+        child = there.claim_one()
+        there.settle(child, Outcome.COMPLETE, result=b"2" * 5000)
+        there.age("completed", [child.id], 60_000)
+        fill_to(there, 0.65)
+
+        sweep_all(there)
+
+        assert stored(there, "completed") == set()
 
 
 @pytest.mark.parametrize("reason", ["keep_result", "keep_for", "recent", "journal"])

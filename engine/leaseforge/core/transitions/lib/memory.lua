@@ -60,6 +60,7 @@ end
 
 -- Returns whether a job may store a large value. The job is then marked, so that it goes first once it has completed.
 local function admit_large_value(id, share)
+  note_in_queue('large_values')
   if memory_above(share) then
     return false
   end

@@ -14,7 +14,7 @@ local function read_meta()
   return meta
 end
 
--- Sets a flag that says that a job of the queue has used a feature: `steps`, `streams`, `ordered` or `costs`.
+-- Sets a flag that says that a job of the queue has used a feature, such as `steps`, `ordered` or `costs`.
 local function note_in_queue(feature)
   if not read_meta()[feature] then
     meta[feature] = '1'

@@ -76,6 +76,7 @@ local function stage_children(K, A)
     return 'fenced'
   end
   prepare_steps(job)
+  note_in_queue('large_values')
   local open = tonumber(A.number) <= 1 and not job.reply_as and list_open_maps(job.id) or {}
   local reserved = (count_unstarted_pages() + tonumber(A.pages)) * PAGE_BYTES + #open * RESULT_BYTES
   remove_large_jobs(K, MIN_AGE_MS, NO_LARGE_MAP_ABOVE, reserved)

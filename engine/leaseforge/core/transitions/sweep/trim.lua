@@ -99,7 +99,7 @@ end
 -- This size includes the record. Smaller children stay, because 10,000 of them need at most 40 MB.
 local LARGE_CHILD_BYTES = 4096
 
--- Removes the oldest completed children over LARGE_CHILD_BYTES, to make room for new workflows. Their parents have the
+-- Removes the oldest completed children over LARGE_CHILD_BYTES, to make room for large values. Their parents have the
 -- results. Returns the number of removed jobs, and whether another call may remove more.
 -- `passed_child` is the last job that has stayed. The next call starts behind it.
 local function trim_children(K, limit, recent_ms)
@@ -168,7 +168,7 @@ local function trim(K, A)
   trim_large_jobs(K)
   local erased = trim_deleted(K, left)
   has_more = has_more or left == erased
-  if not has_more and not own[1] and not own[2] and memory_above(DROP_LARGE_ABOVE) then
+  if not has_more and read_meta().large_values and not own[1] and not own[2] and memory_above(DROP_LARGE_ABOVE) then
     local children
     children, has_more = trim_children(K, left - erased, tonumber(A.recent_ms))
     removed = removed + children

@@ -14,6 +14,7 @@ from leaseforge.core.transitions.settle.fingerprints import fingerprint
 from leaseforge.core.transitions.steps.calls import describe_wait
 from leaseforge.model import limits
 from leaseforge.model.job_request import NewJob
+from leaseforge.model.jobs import mask_and_cut_error
 from leaseforge.model.retry_policy import Revision
 from leaseforge.model.steps import Wait
 from leaseforge.store.call import Arg
@@ -148,11 +149,11 @@ def _pack_detail(settlement: Settlement) -> bytes:
 
 
 def _pack_error(settlement: Settlement) -> bytes:
-    message = redact_and_cut(settlement.error_message, limits.MAX_MESSAGE_BYTES)
+    error = mask_and_cut_error(settlement.error_kind, settlement.error_message)
     detail: dict[str, Any] = {
-        "kind": truncate(settlement.error_kind, limits.ERROR_HEAD_BYTES),
-        "head": truncate(message, limits.ERROR_HEAD_BYTES),
-        "message": message,
+        "kind": error.kind,
+        "head": truncate(error.message, limits.ERROR_HEAD_BYTES),
+        "message": error.message,
         "traceback": redact_and_cut(settlement.traceback, limits.MAX_TRACEBACK_BYTES, keep_end=True),
         "max": settlement.max_recoveries if settlement.outcome is Outcome.CRASH else settlement.max_attempts,
         "delay": settlement.delay_ms,
@@ -176,10 +177,10 @@ def _pack_error(settlement: Settlement) -> bytes:
     if settlement.revision:
         detail |= _describe_revision(settlement.revision)
     if settlement.outcome is Outcome.FAIL:
-        detail["group"] = fingerprint(settlement.job_type, settlement.error_kind, message, settlement.frame)
+        detail["group"] = fingerprint(settlement.job_type, settlement.error_kind, error.message, settlement.frame)
         if settlement.is_polling:
             detail["polling"] = True
-        detail["title"] = truncate(first_line(message), limits.GROUP_TEXT_BYTES)
+        detail["title"] = truncate(first_line(error.message), limits.GROUP_TEXT_BYTES)
         detail["frame"] = truncate(settlement.frame, limits.GROUP_TEXT_BYTES)
     return _pack(detail)
 

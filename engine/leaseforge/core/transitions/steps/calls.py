@@ -12,6 +12,7 @@ from leaseforge.core.queries.steps import find_queue
 from leaseforge.core.transitions.sweep.trimming import retry_if_full
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound, StoreFull
+from leaseforge.model.jobs import mask_and_cut_error
 from leaseforge.model.states import ResultCode
 from leaseforge.model.steps import (
     LISTED_QUESTION_BYTES,
@@ -235,9 +236,5 @@ def _text_problems(field: str, value: object, max_bytes: int) -> list[FieldProbl
 
 
 def _pack_error(error: StepError) -> bytes:
-    masked = StepError(
-        truncate(error.kind, limits.ERROR_HEAD_BYTES),
-        redact_and_cut(error.message, limits.MAX_MESSAGE_BYTES),
-        truncate(error.frame, limits.GROUP_TEXT_BYTES),
-    )
-    return msgspec.json.encode(masked)
+    masked = mask_and_cut_error(error.kind, error.message)
+    return msgspec.json.encode(StepError(masked.kind, masked.message, truncate(error.frame, limits.GROUP_TEXT_BYTES)))

@@ -9,7 +9,7 @@ import sentry_sdk  # noqa: F401 - the masking reads its options
 from leaseforge.common import redaction
 from leaseforge.observability.sentry_masking import mask_event
 from leaseforge.values.json_depth import MAX_JSON_DEPTH
-from leaseforge_console.formatting.payloads import show
+from leaseforge_console.formatting.payloads import _show_cached
 from leaseforge_console.job_detail.downloads import as_file
 from leaseforge_console.job_detail.json_text import restored, with_markers
 from leaseforge_control.copied_masks import check_no_copied_mask, has_copied_mask
@@ -30,7 +30,7 @@ READERS = {
     "api": shown,
     "new job": has_copied_mask,
     "edit": lambda content: check_no_copied_mask(b'["a [masked] c", %b]' % content, content, JSON),
-    "page": lambda content: show.__wrapped__(content, JSON),
+    "page": lambda content: _show_cached.__wrapped__(content, JSON),
     "download": lambda content: as_file(content, JSON, job_id="1", part="payload"),
     "editor": edit,
 }

@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from leaseforge.common.redaction import MASK, is_secret
+from leaseforge.model.limits import MAX_PAYLOAD_BYTES
 from leaseforge_console.formatting.json_tokens import Token, print_lines, tokens
 from leaseforge_control.masking import ANY_MASK, is_json, masked_name, masked_string, masked_value
 
@@ -47,10 +48,16 @@ class Shown:
     note: str | None
 
 
-# A live page shows the same job every two seconds.
-@lru_cache(maxsize=16)
 def show(content: bytes, content_type: str) -> Shown:
     """Pretty-prints JSON, shows other text as it is, and the head of anything else in hex."""
+    if len(content) > MAX_PAYLOAD_BYTES:  # the cache would keep all of it in memory
+        return _format(content, content_type, reveal=False)
+    return _show_cached(content, content_type)
+
+
+# A live page shows the same job every two seconds.
+@lru_cache(maxsize=16)
+def _show_cached(content: bytes, content_type: str) -> Shown:
     return _format(content, content_type, reveal=False)
 
 

@@ -1,4 +1,5 @@
 import json
+import sys
 
 import pytest
 
@@ -124,3 +125,11 @@ def test_masked_container_ends_at_its_own_bracket_and_is_not_split_into_tokens()
 )
 def test_a_cut_string_is_reported_as_truncated(value: object, note: str | None) -> None:
     assert show(json.dumps(value).encode(), JSON).note == note
+
+
+def test_a_large_value_is_not_kept_in_memory() -> None:
+    content = json.dumps([1] * 400_000).encode()
+    references = sys.getrefcount(content)
+
+    assert show(content, JSON).note == "truncated"
+    assert sys.getrefcount(content) == references

@@ -310,6 +310,8 @@ async def test_a_selection_by_id_is_frozen_and_acted_on_once(
         ({"rate_per_second": 7}, 7, 0.2),
         ({"stop_at_failure_rate": 0.1}, 50, 0.1),
         ({"stop_at_failure_rate": None}, 50, None),
+        ({"rate_per_second": 7, "stop_at_failure_rate": None}, 7, None),
+        ({"reason": None, "rate_per_second": None, "stop_at_failure_rate": None}, 50, 0.2),
     ],
 )
 async def test_a_run_changes_only_the_pace_that_it_names(client, store, operator, runner, body, rate, limit):

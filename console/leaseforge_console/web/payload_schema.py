@@ -189,6 +189,7 @@ def _create_validator(schema: Any) -> Any:
         "pattern": partial(_check_pattern, deadline),
         "patternProperties": partial(_check_members_by_pattern, deadline),
         "multipleOf": _check_multiple,
+        "type": _check_type,
         "uniqueItems": lambda *_: (),  # a worker accepts duplicates in a set
     }
     # A worker does not take 1.0 for a whole number.
@@ -215,6 +216,12 @@ def _check_options(deadline: float, validator: Any, options: Any, value: Any, _:
     if len(close) > 1:
         close = [error for error in close if len(error.path) != 1 or error.validator not in ("enum", "const")]
     yield close[0] if len(close) == 1 else ValidationError("no option fits")
+
+
+def _check_type(validator: Any, names: Any, value: Any, schema: Any) -> Iterator[ValidationError]:
+    """A worker also reads a number as a `Decimal`, although its schema names only text."""
+    if schema.get("format") != "decimal" or type(value) not in (int, float):
+        yield from Draft202012Validator.VALIDATORS["type"](validator, names, value, schema)
 
 
 def _check_multiple(validator: Any, factor: float, value: Any, schema: Any) -> Iterator[ValidationError]:

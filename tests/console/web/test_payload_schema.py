@@ -67,6 +67,7 @@ def check(annotation, payload):
         (Add | Negate, {"type": "Add", "left": {"type": "Negate", "left": 1, "note": "x"}}, [f"left.note {TIME}"]),
         (Add | Negate, {"type": "Other"}, ["the payload has none of the allowed forms"]),
         (int, 1.0, ["the payload must be a whole number"]),
+        (list[Decimal | None], [12.5, 12, "12.50", None, True], ["[4] must be text"]),
         (set[int], [1, 1], []),
         (Literal["a", "b"], "c", ['the payload must be one of "a", "b"']),
         (Annotated[int, msgspec.Meta(ge=1)], 0, ["the payload must be 1 at least"]),

@@ -100,7 +100,7 @@ async def test_an_ordered_job_names_the_unordered_jobs_that_keep_it_from_startin
 @pytest.mark.parametrize(
     ("limits", "cost", "cause"),
     [
-        ({"rate": 1}, 600, "Rate limit of 1 units/s reached"),
+        ({"rate": 1}, 600, "Rate limit of 1 unit/s reached"),
         ({"rate": 0.001}, 1, "Rate limit of 0.001/s reached."),
         ({"max_running": 1}, 1, "Limit of 1 at a time reached."),
     ],

@@ -181,6 +181,18 @@ async def test_job_of_the_last_worker_shows_its_expired_lease_in_every_crash(vie
         assert ("Lease expired" in page, "Stuck" in page, "Running for 1" in page) == (True, False, False)
 
 
+async def test_only_a_job_with_a_lease_offers_its_stack(operator, queue):
+    job_id = queue.add()
+    crash(queue, "only", job_id, is_recovered=False)
+    paths = f"/console/jobs/{job_id}", "/console/leases"
+    before = ["Show stack" in await operator.text(path) for path in paths]
+
+    queue.expire(job_id)
+
+    assert before == [True, True]
+    assert ["Show stack" in await operator.text(path) for path in paths] == [False, False]
+
+
 @pytest.mark.parametrize("was_asked", [False, True])
 async def test_cancel_ends_the_job_of_the_last_worker(operator, queue, was_asked):
     job_id = queue.add()

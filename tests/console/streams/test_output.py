@@ -4,10 +4,12 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.settle.settlements import Outcome
+from leaseforge.model.keys import queue_key
 from leaseforge.model.streams import StreamEvent
 from leaseforge_auth.access.permissions import Role
 from leaseforge_console.streams.views import SHOWN_BYTES, build_output
 from tests.api.support import claim_job, settle
+from tests.support.raw_client import raw_client
 from tests.support.streams import emit_call
 
 KEY = "-----BEGIN PRIVATE KEY-----\n" + "MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7VJTUt9Us8cKj\n" * 3
@@ -36,6 +38,16 @@ async def test_the_page_joins_masks_and_escapes_the_output(visit, store):
     assert "<h3>&lt;b&gt;</h3>" in page
     assert "are not shown: 1" in page
     assert "hunter2" not in page
+
+
+async def test_the_page_says_when_the_output_has_expired(operator, store, redis_url):
+    job = await claim_job(store)
+    await store.run(emit_call(job, "Hello"))
+    await settle(store, job, Outcome.COMPLETE)
+    with raw_client(redis_url) as raw:
+        assert raw.delete(queue_key("default", f"job:{job.id}:stream"))
+
+    assert "The output is no longer stored." in await operator.text(f"/console/jobs/{job.id}")
 
 
 async def test_a_user_who_may_not_read_payloads_sees_no_output(viewer, store):

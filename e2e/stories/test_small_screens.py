@@ -181,3 +181,13 @@ def test_a_refused_form_shows_its_first_error(visit, path, fields, button):
         expect(console.page.locator(".field .wrong")).to_be_in_viewport(ratio=1)
 
     expect(field).to_be_focused()
+
+
+def test_a_long_dialog_that_is_a_page_shows_nothing_below_its_buttons(visit):
+    console = visit("/account")
+    console.page.set_viewport_size({"width": 1280, "height": 500})
+
+    console.open("/account/tokens/new")
+
+    buttons = console.page.locator(".behind .buttons").bounding_box()
+    assert buttons["y"] + buttons["height"] == pytest.approx(500, abs=1)

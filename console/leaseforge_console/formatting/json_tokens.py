@@ -22,6 +22,7 @@ class Token:
     start: int
     end: int
     name: str = ""
+    is_cut: bool = False
 
 
 def tokens(text: str, *, should_skip: Callable[[str, int], bool] | None = None) -> Iterator[Token]:

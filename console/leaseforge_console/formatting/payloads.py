@@ -29,7 +29,6 @@ _MAX_MASKED = 4 * _MAX_STRING
 """Characters of a long string that are masked to show its start."""
 _MAX_CARD_DIGITS = 19
 _TRUNCATED = "truncated"
-_CUT_STRING = re.compile(r'…" \([\d,]+ characters\)')
 _UNSAFE = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f"
     "\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f\u2028-\u202e\u2060-\u206f\u2800\u3164\ufeff\uffa0"
@@ -120,18 +119,23 @@ def _show_bytes(content: bytes) -> Shown:
 
 def _show_json(content: bytes, *, reveal: bool) -> Shown:
     lines: list[str] = []
-    chars, note = 0, None
-    for line in _join_short_containers(print_lines(_shown_tokens(content.decode(), reveal=reveal))):
+    chars, is_cut = 0, False
+
+    def read_tokens() -> Iterator[Token]:
+        nonlocal is_cut
+        for token in _shown_tokens(content.decode(), reveal=reveal):
+            is_cut |= token.is_cut
+            yield token
+
+    for line in _join_short_containers(print_lines(read_tokens())):
         chars += len(line) + 1
         if len(lines) >= MAX_LINES or chars > MAX_CHARS:
             lines.append("…")
-            note = _TRUNCATED
+            is_cut = True
             break
-        if _CUT_STRING.search(line):
-            note = _TRUNCATED
         lines.append(line)
     masked = sum(len(ANY_MASK.findall(line)) for line in lines)
-    return Shown("\n".join(lines), len(content), 0 if reveal else masked, note)
+    return Shown("\n".join(lines), len(content), 0 if reveal else masked, _TRUNCATED if is_cut else None)
 
 
 def _shown_tokens(text: str, *, reveal: bool) -> Iterator[Token]:
@@ -146,7 +150,7 @@ def _shown_tokens(text: str, *, reveal: bool) -> Iterator[Token]:
         elif token.kind == "skipped":
             yield replace(token, text="{…}" if token.text == "{" else "[…]")
         elif token.text.startswith('"'):
-            yield replace(token, text=_string(token, reveal=reveal))
+            yield _string(token, reveal=reveal)
         else:
             masked = None if reveal else mask_token(token)
             yield replace(token, text=masked or _cut_scalar(token.text))
@@ -198,12 +202,13 @@ def _cut_scalar(text: str) -> str:
     return text if len(text) <= _MAX_SCALAR else f"{text[:_MAX_SCALAR]}…"
 
 
-def _string(token: Token, *, reveal: bool) -> str:
+def _string(token: Token, *, reveal: bool) -> Token:
     whole = msgspec.json.decode(token.text, type=str)
     text = whole if reveal else _mask(token, whole[:_MAX_MASKED])
     # The cut may split a secret. It must stay far behind the part that is shown.
     if len(whole) > _MAX_MASKED and len(text) < _MAX_MASKED // 2:
         text = _mask(token, whole)
     if len(text) > _MAX_STRING:
-        return visible(f'{json.dumps(text[:_MAX_STRING], ensure_ascii=False)[:-1]}…" ({len(whole):,} characters)')
-    return visible(json.dumps(text, ensure_ascii=False))
+        start = json.dumps(text[:_MAX_STRING], ensure_ascii=False)[:-1]
+        return replace(token, text=visible(f'{start}…" ({len(whole):,} characters)'), is_cut=True)
+    return replace(token, text=visible(json.dumps(text, ensure_ascii=False)))

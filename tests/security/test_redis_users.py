@@ -32,6 +32,7 @@ from tests.support import Process, eventually_sync
 from tests.support.core_flow import core_flow
 from tests.support.leaseforge_processes import LEASEFORGE, PASSWORD, SECRET
 from tests.support.live_queue import LiveQueue
+from tests.support.servers import DATABASES, OwnServer, chosen_binary, launch_server
 
 pytestmark = pytest.mark.slow
 
@@ -72,6 +73,14 @@ OF_NO_CLIENT = (
     ("SUBSCRIBE", "__keyspace@0__:*"),
     ("SWAPDB", "0", "1"),
 )
+
+
+@pytest.fixture(scope="module")
+def databases(tmp_path_factory: pytest.TempPathFactory) -> Iterator[OwnServer]:
+    """A single server for this file, which replaces and deletes users. Other tests may log in with the same names."""
+    own = OwnServer(launch_server(tmp_path_factory.mktemp("redis"), chosen_binary(), {"databases": str(DATABASES)}))
+    yield own
+    own.embedded.stop()
 
 
 @pytest.fixture

@@ -12,6 +12,7 @@ from tests.support import eventually_sync
 from tests.support.leaseforge_processes import PASSWORD, SharedServer
 
 
+@pytest.mark.one_server
 def test_at_the_limit_of_memory_one_can_log_in_and_make_room(api_server: SharedServer) -> None:
     server, admin = api_server.process, api_server.admin
     with server.client() as client, redis.Redis.from_url(api_server.redis_url) as raw:

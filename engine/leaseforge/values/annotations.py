@@ -108,15 +108,6 @@ class Annotation:
         """Returns whether the part at this path arrives as plain JSON, although no annotation asks for that."""
         return any(map(self._is_untyped, self._types_at(path)))
 
-    @cached_property
-    def has_float(self) -> bool:
-        """True if the annotation names `float`, at any depth."""
-        return float in self._all_types
-
-    def takes_float_at(self, path: Path) -> bool:
-        """Returns whether a reader expects a float at this path to arrive as it is."""
-        return any(each is float or self._is_untyped(each) for each in self._types_at(path))
-
     def union_at(self, path: Path) -> list[Any]:
         """Returns the types that the part at this path may have, if there are several. None does not count."""
         types = [each for each in self._types_at(path) if each not in (None, NoneType) and not is_root_model(each)]

@@ -15,7 +15,7 @@ from typing import Any, Self, TypeVar
 import msgspec
 
 from leaseforge.values.annotations import MISSING, Annotation, Path, without_type_arguments
-from leaseforge.values.encoding import Decode, encode_value, find_not_finite
+from leaseforge.values.encoding import Decode, encode_value
 from leaseforge.values.payloads import BINARY_TYPES, SIMPLE_TYPES, decoder, encode_json
 from leaseforge.values.pydantic_types import is_model
 from leaseforge.values.round_trip import (
@@ -37,7 +37,6 @@ from leaseforge.values.stored_classes import (
     find_storable_class,
     name_class,
     short_name,
-    shorten_path,
 )
 
 MAX_TYPES_BYTES = 1024
@@ -93,8 +92,6 @@ class _Mark(msgspec.Struct, omit_defaults=True):
     """The parts that may arrive as a base class, or as another member of a union."""
     excluded: str = ""
     """The name of a field that was set, but has `exclude=True`."""
-    not_finite: list[str | int | None] | None = None
-    """The path of a NaN or an infinity, which is stored as null."""
     whole: StoredClass | None = msgspec.field(default=None, name="class")
     restored: _Mark | None = None
     """The changes that remain when the value is decoded to its own class."""
@@ -143,22 +140,15 @@ class ValueDecoder:
             body = bytes(value)
         else:
             body, _ = encode_value(value, None if cls or self._is_missing else self.decode, is_task_result)
-        may_lose_float = self._annotation.has_float and body.find(b"null") >= 0
-        if not (self._can_change or may_lose_float) or len(body) > limit:
-            return body, ""
-        if type(value) in _EXACT_TYPES and not self._can_convert:
+        if not self._can_change or len(body) > limit or (type(value) in _EXACT_TYPES and not self._can_convert):
             return body, ""
         mark = self.compare(value, body, MAX_RESULT_TYPES_BYTES if is_task_result else MAX_TYPES_BYTES)
         if mark is None and is_model(type(value)) and self._allows(own := without_type_arguments(type(value))):
             cls = own  # it may be built without validation
             body, _ = encode_value(value, None, is_task_result)
-        is_same = mark is _NONE and self._can_change
-        if cls is None and is_same:
+        if cls is None and mark is _NONE:
             return body, ""
         mark = copy(mark or _NONE)
-        if not is_same and body.find(b"null") >= 0:
-            paths = filter(self._annotation.takes_float_at, find_not_finite(value))
-            mark.not_finite = next(map(shorten_path, paths), None)
         if cls is not None:
             self._add_class(mark, cls, value, body)
         if is_task_result:  # its author keeps such fields from all readers
@@ -252,10 +242,6 @@ class ValueDecoder:
         if not changed_types:
             return self.decode(body)
         mark = _read_mark(changed_types)
-        if mark.not_finite is not None and self._annotation.takes_float_at(mark.not_finite):
-            problem = f"the float in {format_path(name, mark.not_finite)} is NaN or infinite, which is stored as null"
-            cure = "Return None in its place, or annotate it as Any to get None"
-            raise ChangedValue(f"{problem}. {cure}", self._decode_or_none(body))
         value = self._read_marked(body, mark, name)
         if mark.excluded and (self._is_missing or self._annotation.has_records):
             problem = f"the field `{mark.excluded}` in the {name} has exclude=True, so it is not stored"

@@ -70,21 +70,6 @@ def check_finite(value: Any) -> None:
             pending += item.values() if isinstance(item, dict | frozendict) else item
 
 
-def find_not_finite(value: Any) -> Iterator[list[Any]]:
-    """Yields the path of each NaN and infinity."""
-    with suppress(ValueError):  # the usual case needs no paths
-        with suppress(TypeError):  # `to_builtins` does not take a `msgspec.Raw` inside a value
-            check_finite(value)
-        return
-    pending: list[tuple[list[Any], Any]] = [([], msgspec.to_builtins(value, enc_hook=dump_model, str_keys=True))]
-    for path, item in pending:
-        if isinstance(item, float) and not math.isfinite(item):
-            yield path
-        elif isinstance(item, _COLLECTIONS):
-            parts = item.items() if isinstance(item, dict | frozendict) else enumerate(item)
-            pending += (([*path, key], part) for key, part in parts)
-
-
 def sort_sets(value: Any, body: bytes) -> bytes | None:
     """Returns `body`, the JSON of `value`, with the items of its sets sorted. Returns None if it has no set."""
     if _has_json_types_only(value):

@@ -40,7 +40,7 @@ class StoredClass(msgspec.Struct, omit_defaults=True):
         """Describes a class."""
         real = without_type_arguments(real)
         bases = dict.fromkeys(short_name(base.__name__) for base in find_record_bases(real))
-        return cls(name_class(real), [*bases], shorten_path(path))
+        return cls(name_class(real), [*bases], _shorten_path(path))
 
     def find_base(self, records: list[type]) -> str:
         """Returns the name of one of its bases in `records`, unless they have the class itself. Otherwise ''."""
@@ -66,7 +66,7 @@ def name_class(cls: type) -> str:
     return f"{module}:{cls.__qualname__}"
 
 
-def shorten_path(path: Path) -> list[str | int | None]:
+def _shorten_path(path: Path) -> list[str | int | None]:
     """Returns a path for storing. The key of a dictionary can have any length."""
     return [key[:_MAX_KEY_LENGTH] if type(key) is str else key for key in path]
 

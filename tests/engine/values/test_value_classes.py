@@ -11,7 +11,6 @@ from enum import StrEnum
 from types import ModuleType
 from typing import Annotated, Any, Literal
 
-import msgspec
 import pytest
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, RootModel
 
@@ -195,25 +194,16 @@ class Reading(BaseModel):
 @pytest.mark.parametrize(
     ("value", "annotation", "expected"),
     [
-        (math.nan, float | None, REFUSED),
-        (math.inf, float, REFUSED),
-        ({7: [None, -math.inf]}, dict[int, list[float | None]], REFUSED),
-        (Reading(value=math.nan), Reading, REFUSED),
-        ([None, 1.5], list[float | None], [None, 1.5]),
-        ([msgspec.Raw(b"null")], list[float | None], [None]),
+        (math.nan, float | None, None),
+        ({7: [1.5, -math.inf]}, dict[int, list[float | None]], {7: [1.5, None]}),
+        (Reading(value=math.nan), Reading, Reading(value=None)),
         ((math.nan, 1.5), tuple[Any, float], (None, 1.5)),
+        (math.inf, float, REFUSED),
+        ({"mean": math.nan}, MISSING, REFUSED),
     ],
 )
-def test_nan_becomes_none_only_for_any(send, value, annotation, expected):
+def test_nan_becomes_none_only_where_the_annotation_allows_none(send, value, annotation, expected):
     assert send(value, annotation) == expected
-
-
-def test_error_for_nan_names_its_place_and_a_fix_that_reads_the_stored_result():
-    body, mark = ValueDecoder(dict[str, float]).encode({"mean": math.nan}, is_task_result=True)
-
-    with pytest.raises(ChangedValue, match=r"result\.mean is NaN or infinite.* annotate it as Any"):
-        ValueDecoder(dict[str, float]).read(body, mark)
-    assert ValueDecoder(dict[str, Any]).read(body, mark) == {"mean": None}
 
 
 def test_placeholder_of_a_subclass_leads_to_its_use():

@@ -3,7 +3,7 @@
 Pydantic is imported only for such an annotation.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import is_dataclass
 from types import GenericAlias
@@ -12,6 +12,7 @@ from typing import Any, ClassVar, Literal, TypeAliasType, TypeVar, get_args, get
 import msgspec
 import msgspec.inspect
 lazy import pydantic
+lazy import pydantic_core
 
 _PACKAGES = frozenset({"pydantic", "pydantic_core", "annotated_types"})
 _CONVERTING_SCHEMAS = ("function-", "json", "url", "multi-host-url")
@@ -56,6 +57,10 @@ def create_pydantic_type(annotation: Any) -> PydanticType:
             raise TypeError("Pydantic does not check `msgspec.Meta`")
         if part is Callable or part is type:
             raise TypeError("a function or a class is not JSON")
+        if part is Iterable or part is Generator:
+            raise TypeError("the value could be read only once")
+        if reason := _find_lost_type(part):
+            raise TypeError(reason)
     try:
         # In a tuple, because the adapter of a class takes no configuration. Our encoder writes bytes as Base64.
         in_tuple: Any = GenericAlias(tuple, annotation)
@@ -63,10 +68,28 @@ def create_pydantic_type(annotation: Any) -> PydanticType:
         adapter.rebuild()
     except ImportError as error:
         raise TypeError(str(error)) from None
+    except pydantic_core.SchemaError as error:  # such as a pattern that only Python's `re` understands
+        raise TypeError(str(error).rpartition("\n")[2].strip()) from None
     except pydantic.PydanticUserError as error:
         raise TypeError(error.message.partition(". ")[0]) from None
     members = {"annotation": annotation, "adapter": adapter, "can_convert": _can_convert(adapter.core_schema)}
     return PydanticType("PydanticType", (), members)
+
+
+def _find_lost_type(part: Any) -> str:
+    """Says why only msgspec restores this part of an annotation from our JSON. Returns '' if Pydantic does too."""
+    cls = _class_of(part)
+    if cls.__name__ == "SkipValidation" and is_from_pydantic(cls):
+        return "Pydantic leaves plain JSON for `SkipValidation`"
+    # The configuration of a dataclass or a TypedDict replaces that of the adapter.
+    config = getattr(cls, "__pydantic_config__", None)
+    if config is not None and config.get("val_json_bytes") != "base64" and bytes in map(_class_of, find_parts(cls)):
+        return f"{cls.__name__} has bytes, but not `val_json_bytes='base64'` in its config"
+    return ""
+
+
+def _class_of(part: Any) -> type:
+    return part if isinstance(part, type) else type(part)
 
 
 def _can_convert(schema: object) -> bool:
@@ -101,9 +124,9 @@ def is_from_pydantic(cls: type) -> bool:
 
 
 def has_pydantic_rules(annotation: Any) -> bool:
-    """Returns whether the annotation has a part from Pydantic or annotated_types, apart from whole models."""
-    classes = (part if isinstance(part, type) else type(part) for part in find_parts(annotation))
-    return any(is_from_pydantic(cls) and not is_model(cls) for cls in classes)
+    """Returns whether the annotation has a part from Pydantic or annotated_types that needs Pydantic's adapter."""
+    classes = map(_class_of, find_parts(annotation))
+    return any(is_from_pydantic(cls) and not is_model(cls) and not _find_lost_type(cls) for cls in classes)
 
 
 def find_parts(annotation: Any) -> Iterator[Any]:

@@ -1,5 +1,6 @@
 """Pydantic's constraints, validators, types and unions apply wherever an annotation has them. So do sentinels."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import date
 from typing import Annotated, Any, Literal, TypedDict
@@ -8,13 +9,14 @@ import msgspec
 import pydantic
 import pytest
 from annotated_types import Gt, MaxLen
-from pydantic import UUID4, AfterValidator, BaseModel, Field, HttpUrl, PositiveInt, SecretStr
+from pydantic import UUID4, AfterValidator, BaseModel, Field, HttpUrl, PositiveInt, SecretStr, SkipValidation
 
 from leaseforge import BadInput, JobRef, Steps, TaskError, task
 from leaseforge.tasks.by_name import describe_task
 from leaseforge.tasks.registry import Registry
 from leaseforge.testing import EagerClient, run_task
 from leaseforge.values.value_shapes import read_shape, write_shape
+from tests.engine.values.test_values import DAY, REFUSED, as_argument, as_result, as_signal, as_step, by_name
 
 UNCHANGED = sentinel("UNCHANGED")
 type Cents = PositiveInt
@@ -43,6 +45,11 @@ class Row(TypedDict):
 @pydantic.dataclasses.dataclass
 class Checked:
     cents: int = Field(gt=0)
+
+
+@pydantic.dataclasses.dataclass
+class Upload:
+    content: bytes
 
 
 class Packed(msgspec.Struct):
@@ -116,7 +123,33 @@ def test_secret_is_never_stored_as_asterisks():
         taking(SecretStr).job(SecretStr("hunter2"))
 
 
-@pytest.mark.parametrize("annotation", [Packed, tuple[PositiveInt, Annotated[int, msgspec.Meta(gt=0)]]])
+@pytest.mark.parametrize("send", [as_argument, by_name, as_result, as_step, as_signal])
+@pytest.mark.parametrize(
+    ("value", "annotation"),
+    [
+        (Upload(b"\xff\x00"), Upload),
+        ([Upload(b"text")], list[Upload]),
+        (DAY, SkipValidation[date]),
+        (Dog(), Annotated[Dog, SkipValidation]),
+    ],
+)
+def test_value_that_pydantic_would_not_restore_arrives_equal(send, value, annotation):
+    assert send(value, annotation) == value
+
+
+@pytest.mark.filterwarnings("ignore:.*cannot decode")
+def test_iterable_of_models_never_arrives_as_an_iterator():
+    assert as_argument([{"kind": "dog"}], Iterable[Dog]) == [{"kind": "dog"}]
+    assert as_step([Dog()], Iterable[Dog]) is REFUSED
+
+
+def test_step_runs_although_pydantic_cannot_compile_the_pattern_of_its_result():
+    assert as_step("ada", Annotated[str, Field(pattern="^(?!admin)")]) == "ada"
+
+
+@pytest.mark.parametrize(
+    "annotation", [Packed, tuple[PositiveInt, Annotated[int, msgspec.Meta(gt=0)]], tuple[PositiveInt, Upload]]
+)
 def test_constraint_that_nothing_would_check_is_refused(annotation):
     waiting = task(name="wait")(lambda: Steps().wait_for("it", annotation))
 

@@ -3,11 +3,11 @@
 Pydantic is imported only for such an annotation.
 """
 
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import is_dataclass
-from types import GenericAlias
-from typing import Any, ClassVar, Literal, TypeAliasType, TypeVar, get_args, get_origin, get_type_hints
+from types import GenericAlias, UnionType
+from typing import Annotated, Any, ClassVar, Literal, TypeAliasType, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
 import msgspec.inspect
@@ -59,6 +59,8 @@ def create_pydantic_type(annotation: Any) -> PydanticType:
             raise TypeError("a function or a class is not JSON")
         if part is Iterable or part is Generator:
             raise TypeError("the value could be read only once")
+        if get_origin(part) is UnionType and _has_class_beside_dict(part):
+            raise TypeError("a dictionary would arrive as a class of its union, without its other keys")
         if reason := _find_lost_type(part):
             raise TypeError(reason)
     try:
@@ -74,6 +76,22 @@ def create_pydantic_type(annotation: Any) -> PydanticType:
         raise TypeError(error.message.partition(". ")[0]) from None
     members = {"annotation": annotation, "adapter": adapter, "can_convert": _can_convert(adapter.core_schema)}
     return PydanticType("PydanticType", (), members)
+
+
+def _has_class_beside_dict(union: Any) -> bool:
+    classes = [each for each in _list_members(union) if isinstance(each, type)]
+    has_class = any(is_model(cls) or is_dataclass(cls) for cls in classes)
+    return has_class and any(issubclass(cls, Mapping) for cls in classes)
+
+
+def _list_members(annotation: Any) -> list[Any]:
+    """Returns the members of a union, without their type arguments."""
+    origin, arguments = get_origin(annotation) or annotation, get_args(annotation)
+    if origin is UnionType:
+        return [member for argument in arguments for member in _list_members(argument)]
+    if origin is Annotated:
+        return _list_members(arguments[0])
+    return _list_members(origin.__value__) if isinstance(origin, TypeAliasType) else [origin]
 
 
 def _find_lost_type(part: Any) -> str:

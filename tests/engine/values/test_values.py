@@ -1,6 +1,7 @@
 """A value arrives equal, or as its annotation asks, or is refused, in each of the five ways that it can take."""
 
 from collections import OrderedDict, namedtuple
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
@@ -377,13 +378,38 @@ def test_argument_that_would_arrive_as_another_member_of_its_union_is_refused():
 class StrictChanges(Changes, extra="forbid"): ...
 
 
-def test_dictionary_that_would_lose_keys_to_a_model_of_its_union_is_refused():
-    event = {"name": "Ada", "amount": 7}
+class Delivery(BaseModel):
+    event: Changes | dict[str, Any]
 
-    with pytest.raises(BadInput, match=r"value\[0\]: .* dict arrives as Changes, without its other keys.*forbid"):
-        taking(list[Changes | dict[str, Any]]).job([event])
-    assert as_argument(event, StrictChanges | dict) == event
-    assert as_argument({"name": "Ada"}, Changes | dict) == as_argument(event, Changes | None) == Changes(name="Ada")
+
+class StrictDelivery(BaseModel):
+    event: StrictChanges | dict[str, Any]
+
+
+EVENT = {"name": "Ada", "amount": 7}
+type Party = Annotated[Customer | Changes, Field(union_mode="smart")]
+
+
+def test_dictionary_that_would_lose_keys_to_a_model_of_its_union_is_refused():
+    with pytest.raises(BadInput, match=r"value\.event: .* dict arrives as Changes, without its other keys.*forbid"):
+        taking(Delivery).job(Delivery.model_construct(event=EVENT))
+    assert as_argument(StrictDelivery(event=EVENT), StrictDelivery).event == EVENT
+    assert as_argument(EVENT, Changes | None) == Changes(name="Ada")
+
+
+@pytest.mark.filterwarnings("ignore:.*cannot decode")
+@pytest.mark.parametrize("send", [as_argument, by_name, as_result, as_step])
+@pytest.mark.parametrize(
+    ("value", "annotation"),
+    [(EVENT, Changes | dict), ([EVENT], list[Changes | dict[str, Any]]), (EVENT, Party | Mapping[str, Any] | None)],
+)
+def test_dictionary_beside_a_model_in_a_union_keeps_its_keys(send, value, annotation):
+    assert send(value, annotation) == value
+
+
+@pytest.mark.parametrize("send", [as_result, as_step])
+def test_result_keeps_its_model_beside_a_dictionary_in_a_union(send):
+    assert send(Changes(name="Ada"), Changes | dict) == Changes(name="Ada")
 
 
 class Note(BaseModel):

@@ -255,11 +255,13 @@ class ValueDecoder:
         cls = find_loaded_class(whole.name, records)
         if whole.constructed and self._can_construct and cls and is_model(cls) and self._allows(cls):
             return _construct(cls, body)
-        if cls in records and not (whole.argument and cls in self._annotation.open_generics):
+        is_named = cls in map(without_type_arguments, records)
+        if is_named and not (whole.argument and cls in self._annotation.open_generics):
             value = self.decode(body)  # the annotation has type arguments and constraints, which the class lacks
             if without_type_arguments(type(value)) is cls:
                 return self._check(value, mark, name)
-        if cls and self._allows(cls) and (own := _decoder_of_class(cls, self._create)):
+        # Under an annotation, a field of `Any` asks for plain JSON, in a subclass as in its base class.
+        if cls and self._allows(cls) and (own := _decoder_of_class(cls, self._create, is_any_untyped=self._is_missing)):
             argument = find_loaded_class(whole.argument) if whole.argument else None
             if argument and (filled := _decoder_of_class(cls, self._create, argument)):
                 return self._restore(filled, cls, body, _NONE, name)
@@ -334,10 +336,12 @@ ANY_READER = ValueDecoder(MISSING)
 
 
 @lru_cache(256)
-def _decoder_of_class(cls: Any, create: Callable[[Any], Decode], argument: type | None = None) -> ValueDecoder | None:
-    """Returns None unless the class is a supported type. Its fields of `Any` count as untyped."""
+def _decoder_of_class(
+    cls: Any, create: Callable[[Any], Decode], argument: type | None = None, *, is_any_untyped: bool = True
+) -> ValueDecoder | None:
+    """Returns None unless the class is a supported type."""
     try:
-        return ValueDecoder(cls if argument is None else cls[argument], create=create, is_any_untyped=True)
+        return ValueDecoder(cls if argument is None else cls[argument], create=create, is_any_untyped=is_any_untyped)
     except Exception:  # its annotations can be any expression
         return None
 

@@ -12,7 +12,7 @@ from uuid import UUID
 
 import msgspec
 
-from leaseforge.values.annotations import MISSING, Annotation, Path, is_record
+from leaseforge.values.annotations import MISSING, Annotation, Path, is_record, without_type_arguments
 from leaseforge.values.payloads import (
     BINARY_TYPES,
     SIMPLE_TYPES,
@@ -98,7 +98,7 @@ def find_differences(sent: object, received: object) -> Iterator[Difference]:
         yield difference
         path, before, after, owner = difference
         if not isinstance(before, _SEQUENCES) and not (isinstance(before, _MAPPINGS) and isinstance(after, _MAPPINGS)):
-            owner = before if type(before) is type(after) else None
+            owner = before if _has_same_class(before, after) else None
         if is_root_model(type(before)):
             pending.append(Difference(path, before.root, getattr(after, "root", after), owner))
         elif type(after) not in SIMPLE_TYPES:
@@ -106,6 +106,11 @@ def find_differences(sent: object, received: object) -> Iterator[Difference]:
             for key, old, new in _sample_items(before, after) if is_list else _pair_parts(before, after):
                 if not is_equal(old, new):
                     pending.append(Difference((*path, key), old, new, owner))
+
+
+def _has_same_class(sent: object, received: object) -> bool:
+    old, new = type(sent), type(received)
+    return old is new or (is_model(new) and without_type_arguments(old) is without_type_arguments(new))
 
 
 def describe_change(sent: object, received: object, annotation: Annotation, name: str) -> tuple[str, str] | None:

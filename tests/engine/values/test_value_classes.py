@@ -143,6 +143,11 @@ class Spam(Review):
     details: dict
 
 
+@dataclass
+class Abuse(Review):
+    details: dict[str, Any]
+
+
 class Plan(BaseModel):
     plan: str = "free"
 
@@ -167,6 +172,10 @@ class Place(BaseModel):
         (City(name="Ry"), Village, Village(name="Ry")),
         ([JobHandle("id", "queue", True)], list[JobRef], [JobRef("id", "queue", True)]),
         (Spam(1, {"day": DAY}), Review, REFUSED),
+        (Abuse(1, {"day": DAY}), Review, Abuse(1, {"day": "2030-01-02"})),
+        (Abuse(1, {"day": DAY}), MISSING, REFUSED),
+        (Parsed(parsed={"day": DAY}), Parsed[Any], Parsed(parsed={"day": "2030-01-02"})),
+        (Parsed(parsed={"day": DAY}), Parsed, REFUSED),
         ([Village(name="Ry")], list[City | Village], REFUSED),
         (Place(where=Village(name="Ry")), Place, REFUSED),
         (Place(where=City(name="Ry"), price=Decimal(1)), Place, REFUSED),
@@ -225,6 +234,22 @@ class Account(BaseModel):
 def test_excluded_field_is_lost_only_in_the_result_of_a_task():
     assert as_step(Account(token="a"), Account) is as_signal(Account(token="a"), Account) is REFUSED
     assert as_step(Account(), Account) == as_result(Account(token="a"), Account) == Account()
+
+
+class Block[T](BaseModel):
+    parsed: T | None = Field(default=None, exclude=True)
+
+
+class Message[T](BaseModel):
+    content: list[Block]
+
+
+def test_error_names_an_excluded_field_before_its_other_effects():
+    decoder = ValueDecoder(Message[City])
+    message = Message[City].model_construct(content=[Block[City](parsed=City(name="Oslo"))])
+
+    with pytest.raises(ChangedValue, match="the field `parsed` in the result has exclude=True"):
+        decoder.read(*decoder.encode(message))
 
 
 def mark_of(name, *bases):

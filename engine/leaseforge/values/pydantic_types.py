@@ -5,7 +5,8 @@ Pydantic is imported only for such an annotation.
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import is_dataclass
+from dataclasses import fields, is_dataclass
+from enum import Enum
 from types import GenericAlias, UnionType
 from typing import Annotated, Any, ClassVar, Literal, TypeAliasType, TypeVar, get_args, get_origin, get_type_hints
 
@@ -99,11 +100,26 @@ def _find_lost_type(part: Any) -> str:
     cls = _class_of(part)
     if cls.__name__ == "SkipValidation" and is_from_pydantic(cls):
         return "Pydantic leaves plain JSON for `SkipValidation`"
+    if part is not cls:  # a constraint, or an alias such as `list[int]`
+        return ""
+    if is_dataclass(cls) and not all(field.init for field in fields(cls)):
+        return f"Pydantic resets the fields of {cls.__name__} that have `init=False`"
+    is_encoded_by_msgspec = is_dataclass(cls) or issubclass(cls, Enum) or hasattr(cls, "__attrs_attrs__")
+    if is_encoded_by_msgspec and hasattr(cls, "__get_pydantic_core_schema__"):
+        return f"{cls.__name__} has its own format in Pydantic"
     # The configuration of a dataclass or a TypedDict replaces that of the adapter.
-    config = getattr(cls, "__pydantic_config__", None)
-    if config is not None and config.get("val_json_bytes") != "base64" and bytes in map(_class_of, find_parts(cls)):
+    if (config := getattr(cls, "__pydantic_config__", None)) is None:
+        return ""
+    if config.get("arbitrary_types_allowed"):
+        return f"{cls.__name__} has `arbitrary_types_allowed`"
+    if config.get("val_json_bytes") != "base64" and any(each is bytes for each in find_parts(cls)):
         return f"{cls.__name__} has bytes, but not `val_json_bytes='base64'` in its config"
     return ""
+
+
+def _is_left_to_msgspec(part: Any) -> bool:
+    """The constructor of a Pydantic dataclass has checked its fields, so their constraints need no adapter."""
+    return is_from_pydantic(_class_of(part)) and bool(_find_lost_type(part))
 
 
 def _class_of(part: Any) -> type:
@@ -143,15 +159,15 @@ def is_from_pydantic(cls: type) -> bool:
 
 def has_pydantic_rules(annotation: Any) -> bool:
     """Returns whether the annotation has a part from Pydantic or annotated_types that needs Pydantic's adapter."""
-    classes = map(_class_of, find_parts(annotation))
-    return any(is_from_pydantic(cls) and not is_model(cls) and not _find_lost_type(cls) for cls in classes)
+    classes = map(_class_of, find_parts(annotation, skip=_is_left_to_msgspec))
+    return any(is_from_pydantic(cls) and not is_model(cls) for cls in classes)
 
 
-def find_parts(annotation: Any) -> Iterator[Any]:
+def find_parts(annotation: Any, skip: Callable[[Any], bool] = lambda _part: False) -> Iterator[Any]:
     """Yields the types and the metadata in an annotation, also in the fields of classes other than models."""
     pending, seen = [annotation], set()
     for part in pending:
-        if id(part) not in seen:
+        if id(part) not in seen and not skip(part):
             seen.add(id(part))
             yield part
             with suppress(NameError, TypeError):  # the decoder reports it

@@ -1,15 +1,18 @@
 """Pydantic's constraints, validators, types and unions apply wherever an annotation has them. So do sentinels."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import date
+from enum import Enum
 from typing import Annotated, Any, Literal, TypedDict
+from uuid import UUID, uuid4
 
 import msgspec
 import pydantic
 import pytest
 from annotated_types import Gt, MaxLen
 from pydantic import UUID4, AfterValidator, BaseModel, Field, HttpUrl, PositiveInt, SecretStr, SkipValidation
+from pydantic_core import core_schema
 
 from leaseforge import BadInput, JobRef, Steps, TaskError, task
 from leaseforge.tasks.by_name import describe_task
@@ -50,6 +53,35 @@ class Checked:
 @pydantic.dataclasses.dataclass
 class Upload:
     content: bytes
+    pages: PositiveInt = 1
+
+
+@pydantic.dataclasses.dataclass
+class Ticket:
+    id: UUID = field(init=False, default_factory=uuid4)
+
+
+@dataclass
+class Payment:
+    cents: PositiveInt
+    id: UUID = field(init=False, default_factory=uuid4)
+
+
+class Point(msgspec.Struct):
+    x: int
+
+
+@pydantic.dataclasses.dataclass(config={"arbitrary_types_allowed": True})
+class Route:
+    start: Point
+
+
+class Level(Enum):
+    HIGH = 1
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, _source, _handler):
+        return core_schema.no_info_after_validator_function(cls.__getitem__, core_schema.str_schema())
 
 
 class Packed(msgspec.Struct):
@@ -129,12 +161,22 @@ def test_secret_is_never_stored_as_asterisks():
     [
         (Upload(b"\xff\x00"), Upload),
         ([Upload(b"text")], list[Upload]),
+        (Ticket(), Ticket),
+        (Route(Point(1)), Route),
+        (Level.HIGH, Level),
         (DAY, SkipValidation[date]),
         (Dog(), Annotated[Dog, SkipValidation]),
     ],
 )
 def test_value_that_pydantic_would_not_restore_arrives_equal(send, value, annotation):
     assert send(value, annotation) == value
+
+
+@pytest.mark.parametrize("send", [as_result, as_step])
+def test_result_with_a_constraint_keeps_a_field_outside_its_constructor(send):
+    payment = Payment(5)
+
+    assert send(payment, Payment) == payment
 
 
 @pytest.mark.filterwarnings("ignore:.*cannot decode")
@@ -148,7 +190,7 @@ def test_step_runs_although_pydantic_cannot_compile_the_pattern_of_its_result():
 
 
 @pytest.mark.parametrize(
-    "annotation", [Packed, tuple[PositiveInt, Annotated[int, msgspec.Meta(gt=0)]], tuple[PositiveInt, Upload]]
+    "annotation", [Packed, Payment, tuple[PositiveInt, Annotated[int, msgspec.Meta(gt=0)]], tuple[PositiveInt, Upload]]
 )
 def test_constraint_that_nothing_would_check_is_refused(annotation):
     waiting = task(name="wait")(lambda: Steps().wait_for("it", annotation))

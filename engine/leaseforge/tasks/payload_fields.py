@@ -98,7 +98,9 @@ def describe_field(annotation: Any, path: Sequence[str]) -> Computed:
         info, default = _without_none(info), None
         match info:
             case inspect.CustomType() if is_model(info.cls):
-                return _describe_model_field(info.cls, names, path[position:])
+                return _describe_pydantic_field(info.cls.__pydantic_core_schema__, names, path[position:])
+            case inspect.CustomType() if isinstance(info.cls, PydanticType):
+                return _describe_pydantic_field(info.cls.core_schema(), names, path[position:])
             case inspect.StructType(array_like=False) | inspect.DataclassType() | inspect.TypedDictType():
                 field = next((each for each in info.fields if each.name == name), None)
                 if field is None or any(hasattr(info.cls, hook) for hook in ("__post_init__", "__attrs_post_init__")):
@@ -152,9 +154,8 @@ def _kind_of_enum(cls: type[Enum]) -> FieldKind | None:
     return "str" if all(isinstance(member.value, str) for member in cls) else "int"
 
 
-def _describe_model_field(model: Any, outer: list[str], path: Sequence[str]) -> Computed:
+def _describe_pydantic_field(schema: Any, outer: list[str], path: Sequence[str]) -> Computed:
     """Reads Pydantic's core schema, in which each validator is a separate node."""
-    schema = model.__pydantic_core_schema__
     definitions = {each["ref"]: each for each in schema.get("definitions", ())}
 
     def unwrap(node: Any) -> Any:
@@ -164,9 +165,9 @@ def _describe_model_field(model: Any, outer: list[str], path: Sequence[str]) -> 
 
     for name in path:
         node = unwrap(schema)
-        if node["type"] != "model" or node.get("post_init") or node.get("custom_init"):
+        if node.get("post_init") or node.get("custom_init"):
             return Computed()
-        field = node["schema"].get("fields", {}).get(name)
+        field = _list_pydantic_fields(node).get(name)
         config = node.get("config", {})
         if field is None or "validation_alias" in field or any(config.get(f"str_{c}") for c in TEXT_CONVERSIONS):
             return Computed()
@@ -175,3 +176,12 @@ def _describe_model_field(model: Any, outer: list[str], path: Sequence[str]) -> 
     kind = _kind_of_enum(node["cls"]) if node["type"] == "enum" else _MODEL_KINDS.get(node["type"])
     is_converted = any(map(node.get, TEXT_CONVERSIONS))
     return _describe_value([*outer, *path], None if is_converted else kind, schema.get("default"))
+
+
+def _list_pydantic_fields(node: Any) -> dict[str, Any]:
+    """Returns the fields of a class by name. It returns none if a validator gets the whole object."""
+    if node["type"] == "dataclass":
+        return {field["name"]: field for field in node["schema"].get("fields", ())}
+    if node["type"] == "model":
+        return dict(node["schema"].get("fields", {}))
+    return dict(node["fields"]) if node["type"] == "typed-dict" else {}

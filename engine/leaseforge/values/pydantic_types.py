@@ -44,6 +44,12 @@ class PydanticType(type):
         schema = cls.adapter.json_schema(by_alias=by_alias)
         return {**schema["prefixItems"][0], "$defs": schema.get("$defs", {})}
 
+    def core_schema(cls) -> dict[str, Any]:
+        """Returns Pydantic's core schema of the annotation, without the tuple around it."""
+        outer: Any = cls.adapter.core_schema
+        [inner] = outer.get("schema", outer)["items_schema"]
+        return {"type": "definitions", "schema": inner, "definitions": outer.get("definitions", [])}
+
     def describe(cls) -> msgspec.inspect.Type | None:
         """Returns what msgspec knows about the annotation, or None."""
         with suppress(TypeError, NameError):

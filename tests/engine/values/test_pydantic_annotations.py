@@ -210,6 +210,45 @@ def test_job_by_name_reads_its_key_unless_a_validator_can_change_it(annotation, 
     assert (key.kind if key.paths else None) == kind
 
 
+@dataclass
+class Order:
+    shop: str
+    email: Lower
+    line: Line
+
+
+@pydantic.dataclasses.dataclass
+class Normalized:
+    shop: str
+
+    @pydantic.model_validator(mode="after")
+    def normalize(self):
+        self.shop = self.shop.lower()
+        return self
+
+
+class Webhook(TypedDict):
+    shop: str
+    url: HttpUrl
+
+
+@pytest.mark.parametrize(
+    ("annotation", "key", "paths"),
+    [
+        (Order, lambda value: value.shop, [("value", "shop")]),
+        (Order | None, lambda value: value.line.cents, [("value", "line", "cents")]),
+        (Webhook, lambda value: value["shop"], [("value", "shop")]),
+        (Order, lambda value: value.email, []),
+        (Normalized, lambda value: value.shop, []),
+    ],
+)
+def test_job_by_name_reads_its_key_beside_the_validator_of_another_field(annotation, key, paths):
+    run = taking(annotation, key=key)
+    run.prepare()
+
+    assert list(describe_task(run).key.paths) == paths
+
+
 def test_forms_get_the_limits_and_the_models():
     @task
     def adopt(pet: Cat | Dog, count: PositiveInt = 1): ...

@@ -9,13 +9,13 @@ import sys
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from copy import copy
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Self, TypeVar
 
 import msgspec
 
 from leaseforge.values.annotations import MISSING, Annotation, Path, without_type_arguments
-from leaseforge.values.encoding import Decode, encode_value
+from leaseforge.values.encoding import Decode, decode_models, encode_value
 from leaseforge.values.payloads import BINARY_TYPES, SIMPLE_TYPES, decoder, encode_json
 from leaseforge.values.pydantic_types import is_model
 from leaseforge.values.round_trip import (
@@ -107,6 +107,7 @@ class ValueDecoder:
 
     `create` returns the function that decodes a type. The constructor raises its errors.
     With `always_validates`, a model that was built without validation must still fit the annotation.
+    With `has_unknown_reader`, the values are for other code, whose classes may differ.
     """
 
     def __init__(
@@ -117,12 +118,14 @@ class ValueDecoder:
         *,
         is_any_untyped: bool = False,
         always_validates: bool = False,
+        has_unknown_reader: bool = False,
     ) -> None:
         self._is_missing = annotation is MISSING or (isinstance(annotation, TypeVar) and not annotation.__bound__)
         self.decode = create(Any if self._is_missing else annotation)
         self._annotation = Annotation(MISSING if self._is_missing else annotation, is_any_untyped=is_any_untyped)
         self._can_convert = (parts := self._annotation).can_convert
         self._can_change = parts.has_untyped_part or parts.has_validators or parts.has_records
+        self._has_unknown_reader = has_unknown_reader
         self._fix = fix
         self._create = create
         self._can_construct = self._is_missing or not always_validates
@@ -139,13 +142,13 @@ class ValueDecoder:
         if not is_json and is_task_result and isinstance(value, BINARY_TYPES):
             body = bytes(value)
         else:
-            body, _ = encode_value(value, None if cls or self._is_missing else self.decode, is_task_result)
+            body, _ = encode_value(value, self._predict_reader(value, cls), is_task_result)
         if not self._can_change or len(body) > limit or (type(value) in _EXACT_TYPES and not self._can_convert):
             return body, ""
         mark = self.compare(value, body, MAX_RESULT_TYPES_BYTES if is_task_result else MAX_TYPES_BYTES)
         if mark is None and is_model(type(value)) and self._allows(own := without_type_arguments(type(value))):
             cls = own  # it may be built without validation
-            body, _ = encode_value(value, None, is_task_result)
+            body, _ = encode_value(value, self._predict_reader(value, cls), is_task_result)
         if cls is None and mark is _NONE:
             return body, ""
         mark = copy(mark or _NONE)
@@ -154,6 +157,12 @@ class ValueDecoder:
         if is_task_result:  # its author keeps such fields from all readers
             mark.excluded = ""
         return body, "" if mark == _NONE else encode_json(mark).decode()
+
+    def _predict_reader(self, value: object, cls: type | None) -> Decode | None:
+        """Returns how the reader decodes the models in a value, if that is known. `cls` is the class that it keeps."""
+        if self._has_unknown_reader:
+            return None
+        return partial(decode_models, value) if cls or self._is_missing else self.decode
 
     def _find_class_to_keep(self, value: object) -> type | None:
         """Returns the class that the annotation alone may not give to a reader."""
@@ -331,7 +340,7 @@ class ValueDecoder:
 
 
 _NONE = _Mark()
-ANY_READER = ValueDecoder(MISSING)
+ANY_READER = ValueDecoder(MISSING, has_unknown_reader=True)
 """Encodes a value whose annotation the writer does not know, such as a signal."""
 
 

@@ -97,12 +97,12 @@ def _has_json_types_only(value: Any) -> bool:
 def without_unset_fields(value: Any, whole: bytes, decode: Decode | None) -> bytes:
     """Leaves the unset fields of models out of `whole`, the JSON of `value`, if `decode` gives the same values.
 
-    Without `decode`, each model is decoded to its own class.
+    Without `decode`, the reader may have another class with other defaults. So only the fields that are None go.
     """
-    shorter = whole if _has_json_types_only(value) else _drop_unset_fields(value, whole)
+    shorter = whole if _has_json_types_only(value) else _drop_unset_fields(value, whole, only_none=decode is None)
     if shorter == whole:
         return whole
-    decode = decode or partial(_decode_models, value)
+    decode = decode or partial(decode_models, value)
     # The values differ where the annotation is not the model: Any, a dict or a base class.
     for encode in (_encode_with_pydantic, encode_json):
         with suppress(Exception):  # validators of the class can raise anything
@@ -112,8 +112,8 @@ def without_unset_fields(value: Any, whole: bytes, decode: Decode | None) -> byt
     return whole
 
 
-def _decode_models(value: Any, body: bytes) -> list[Any]:
-    """Skips invalid models, which `model_construct` can build."""
+def decode_models(value: Any, body: bytes) -> list[Any]:
+    """Decodes each model in `value` to its own class. Skips invalid ones, which `model_construct` can build."""
     models = []
     for part, data in _parts(value, msgspec.json.decode(body)):
         if is_model(type(part)):
@@ -128,14 +128,15 @@ def _encode_with_pydantic(value: Any) -> bytes:
     return body
 
 
-def _drop_unset_fields(value: Any, body: bytes) -> bytes:
+def _drop_unset_fields(value: Any, body: bytes, *, only_none: bool) -> bytes:
     """Returns `body`, the JSON of `value`, without the unset fields that its models fill in again when decoded."""
     data = decode_exactly(body)
     has_dropped = False
     for part, fields in _parts(value, data):
         if isinstance(fields, dict) and (optional := _find_optional_fields(type(part))):
             for name in optional.keys() - part.model_fields_set:
-                if name in fields and _is_default(optional[name], getattr(part, name, ...), fields[name]):
+                can_go = name in fields and (fields[name] is None or not only_none)
+                if can_go and _is_default(optional[name], getattr(part, name, ...), fields[name]):
                     del fields[name]
                     has_dropped = True
     return _encode_exactly(data) if has_dropped else body

@@ -302,9 +302,9 @@ def test_result_of_the_annotated_class_needs_no_mark():
 
 
 def test_job_by_name_is_searched_and_matched_with_its_unset_fields():
-    job = named_job("find", Place(where=City(name="Ry")))
-    whole = b'{"where":{"name":"Ry"},"price":""}'
+    job = named_job("find", Completion(finish_reason="stop"))
+    whole = b'{"finish_reason":"stop","text":null,"refusal":null}'
 
-    assert job.payload == b'{"where":{"name":"Ry"}}'
+    assert job.payload == b'{"finish_reason":"stop"}'
     assert digest_jobs([job], []) == [digest_job("find", whole)]
     assert with_search_tags(named_job("find", Plan()), {"find": ("plan",)}).search == ("plan:free",)

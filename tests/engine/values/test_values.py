@@ -246,6 +246,24 @@ def test_constraints_subclasses_and_unset_fields_hold_at_any_depth(send, count, 
         assert send(put(child), name(base)) == (REFUSED if depth or send in (as_argument, by_name) else child)
 
 
+class Purge(BaseModel):
+    dry_run: bool = True
+    customer: str | None = None
+
+
+@dataclass
+class PurgeOfWorker:
+    dry_run: bool = False
+    customer: str | None = None
+
+
+@pytest.mark.parametrize("send", [by_name, as_signal])
+def test_default_of_a_model_reaches_a_reader_with_another_class(send):
+    assert send(Purge(), PurgeOfWorker) == PurgeOfWorker(dry_run=True)
+    assert send([Purge()], list[dict[str, Any]]) == [{"dry_run": True}]
+    assert "customer" not in send(Purge(), Purge).model_fields_set
+
+
 class Order(TypedDict):
     id: str
     extra: NotRequired[dict]

@@ -98,7 +98,8 @@ def describe_field(annotation: Any, path: Sequence[str]) -> Computed:
         info, default = _without_none(info), None
         match info:
             case inspect.CustomType() if is_model(info.cls):
-                return _describe_pydantic_field(info.cls.__pydantic_core_schema__, names, path[position:])
+                model: Any = info.cls
+                return _describe_pydantic_field(model.__pydantic_core_schema__, names, path[position:])
             case inspect.CustomType() if isinstance(info.cls, PydanticType):
                 return _describe_pydantic_field(info.cls.core_schema(), names, path[position:])
             case inspect.StructType(array_like=False) | inspect.DataclassType() | inspect.TypedDictType():

@@ -264,7 +264,7 @@ class ValueDecoder:
         cls = find_loaded_class(whole.name, records)
         if whole.constructed and self._can_construct and cls and is_model(cls) and self._allows(cls):
             return _construct(cls, body)
-        is_named = cls in map(without_type_arguments, records)
+        is_named = any(without_type_arguments(each) is cls for each in records)
         if is_named and not (whole.argument and cls in self._annotation.open_generics):
             value = self.decode(body)  # the annotation has type arguments and constraints, which the class lacks
             if without_type_arguments(type(value)) is cls:

@@ -4,6 +4,7 @@ import asyncio
 from collections import Counter
 
 import pytest
+from structlog.testing import capture_logs
 
 from leaseforge import Context, JobState, task
 from leaseforge.model.validation import new_job
@@ -89,6 +90,15 @@ async def test_a_claim_that_the_worker_has_given_up_takes_no_job(store, redis_ur
 
         assert (await ended(store, job_id)).attempts == 1
     stale.disconnect()
+
+
+async def test_waits_that_keep_failing_are_one_outage(redis_url):
+    with proxied(redis_url) as (proxy, url), capture_logs() as logs:
+        proxy.blocks = lambda request: b"BLPOP" in request
+        async with a_worker(url, quick, lease_s=LEASE_S):
+            await eventually(lambda: proxy.blocked >= 3)
+
+    assert {log["event"] for log in logs if log.get("part") == "standing claim"} == {"redis_lost"}
 
 
 async def test_scripts_that_redis_has_lost_during_the_wait_are_sent_again(store, redis_url, raw):

@@ -14,7 +14,7 @@ from msgspec import UnsetType
 
 from leaseforge.core.transitions.enqueue.calls import MakeCall, enqueue_call, enqueue_checked_jobs
 from leaseforge.model.errors import StoreFull
-from leaseforge.model.job_request import Durability, Enqueued, NewJob
+from leaseforge.model.job_request import AUTO_DURABILITY, Durability, Enqueued, NewJob
 from leaseforge.model.states import ResultCode
 from leaseforge.store.call import Plan
 
@@ -42,6 +42,7 @@ class AcknowledgedJobs:
 
     def __init__(self) -> None:
         self._entries: OrderedDict[_Key, _Entry] = OrderedDict()
+        self._queues: set[str] = set()
         self._lock = threading.Lock()
 
     def __reduce__(self) -> tuple[type[Self], tuple[()]]:
@@ -76,12 +77,24 @@ class AcknowledgedJobs:
             if entry and job.idempotency_key is None
         }
 
+    def forget_job(self, job_id: str) -> None:
+        """The program deletes this job, so a repeat must store it again."""
+        durabilities = (AUTO_DURABILITY, *Durability)
+        self._forget(_Key(queue, job_id, durability) for queue in self._queues.copy() for durability in durabilities)
+
+    def forget_queues(self, *queues: str) -> None:
+        """The program deletes unknown waiting jobs of these queues, or of any if none is named."""
+        with self._lock:
+            keys = [key for key in self._entries if not queues or key.queue in queues]
+        self._forget(keys)
+
     def _remember(self, stored_ids: dict[_Key, str]) -> None:
         with self._lock:
             expires_at = time.monotonic() + REMEMBER_S
             for key, stored_id in stored_ids.items():
                 self._entries[key] = _Entry(stored_id, expires_at)
                 self._entries.move_to_end(key)
+                self._queues.add(key.queue)
             self._drop_oldest()
 
     def _forget(self, keys: Iterable[_Key]) -> None:

@@ -132,11 +132,10 @@ def test_jobs_that_the_client_does_not_remember_are_stored_again_after_a_loss(li
 
 
 @pytest.mark.parametrize("how", ["purge", "delete", "bulk"])
-def test_jobs_that_the_program_has_deleted_are_skipped(line, client, how):
+def test_jobs_that_the_program_has_deleted_are_stored_again(line, client, how):
     jobs = make_jobs()
     with filling_halfway(line):
         client.enqueue_many(jobs)
-    stored = len(line.ready())
     if how == "purge":
         client.purge("line")
     elif how == "delete":
@@ -148,7 +147,35 @@ def test_jobs_that_the_program_has_deleted_are_skipped(line, client, how):
 
     client.enqueue_many(jobs)
 
-    assert line.ready() == [job.id for job in jobs[stored:]]
+    assert line.ready() == [job.id for job in jobs]
+
+
+@pytest.mark.parametrize("how", ["purge", "delete"])
+async def test_jobs_that_an_async_client_has_deleted_are_stored_again(line, how):
+    jobs = make_jobs()
+    async with AsyncClient(line.url) as client:
+        with filling_halfway(line):
+            await client.enqueue_many(jobs)
+        assert await (client.purge("line") if how == "purge" else client.delete(jobs[0].id))
+
+        await client.enqueue_many(jobs)
+
+    assert len(line.ready()) == len(jobs)
+
+
+def test_jobs_stay_remembered_if_the_program_deletes_others_to_make_room(line, client):
+    jobs, runner = make_jobs(), Runner(line)
+    line.kill(line.add())
+    with filling_halfway(line):
+        client.enqueue_many(jobs)
+    ran = run_and_remove(line)
+    client.purge("loads-the-scripts")
+    client.delete(line.add())
+    runner.finish(client.run_bulk(runner.collect(runner.create("delete", state="dead"))))
+
+    client.enqueue_many(jobs)
+
+    assert ran + line.ready() == [job.id for job in jobs]
 
 
 @pytest.mark.parametrize("duplicate", [copy.deepcopy, lambda client: pickle.loads(pickle.dumps(client))])

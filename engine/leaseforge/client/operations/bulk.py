@@ -6,6 +6,7 @@ import uuid
 from datetime import datetime
 from functools import partial
 
+from leaseforge.client.acknowledged import AcknowledgedJobs
 from leaseforge.client.methods import operation
 from leaseforge.client.plans import check_timeout
 from leaseforge.client.results import FIRST_PAUSE_S, LONGEST_PAUSE_S, retry_until
@@ -14,6 +15,7 @@ from leaseforge.features.bulk import actions
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.query import parse_query
+from leaseforge.model.states import JobState
 from leaseforge.store.call import Pause, Plan
 
 USER = "Python client"
@@ -22,6 +24,8 @@ USER = "Python client"
 
 class BulkOperations:
     """Prepares and controls bulk operations."""
+
+    _acknowledged: AcknowledgedJobs
 
     @operation
     def prepare_bulk(
@@ -64,8 +68,11 @@ class BulkOperations:
     def run_bulk(self, operation: BulkOperation | str, /) -> Plan[BulkOperation]:
         """Starts or continues an operation and returns at once. Raises BulkNotPossible if it has ended."""
         current = yield from actions.get_operation(_id_of(operation))
+        order = current.order
+        if order.action is BulkAction.DELETE and set(order.states) - {JobState.COMPLETED, JobState.DEAD}:
+            self._acknowledged.forget_queues(*order.query.values("queue"))
         # The audit trail needs the reason again.
-        return (yield from actions.run_operation(current.id, user=USER, reason=current.order.reason))
+        return (yield from actions.run_operation(current.id, user=USER, reason=order.reason))
 
     @operation
     def wait_bulk(self, operation: BulkOperation | str, /, *, timeout: Seconds | None = None) -> Plan[BulkOperation]:

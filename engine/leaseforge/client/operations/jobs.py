@@ -4,6 +4,7 @@ from collections.abc import Callable
 from datetime import datetime
 from functools import partial
 
+from leaseforge.client.acknowledged import AcknowledgedJobs
 from leaseforge.client.methods import operation
 from leaseforge.client.plans import id_and_queue, or_random
 from leaseforge.common.times import Seconds
@@ -30,6 +31,8 @@ from leaseforge.store.call import Plan
 
 class JobOperations:
     """Reads and changes jobs."""
+
+    _acknowledged: AcknowledgedJobs
 
     @operation
     def job(self, job: JobOrId, /) -> Plan[Job]:
@@ -158,6 +161,7 @@ class JobOperations:
     @operation
     def delete(self, job: JobOrId, /, *, erase: bool = False) -> Plan[bool]:
         """Deletes a job. `restore` undoes this for 24 hours, unless you `erase` it. Returns False if it is running."""
+        self._acknowledged.forget_job(id_and_queue(job)[0])
         return _try_action(job, partial(job_actions.delete_job, options=job_actions.DeleteOptions(erase=erase)))
 
     @operation

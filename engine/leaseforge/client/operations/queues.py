@@ -3,6 +3,7 @@
 from datetime import datetime
 from typing import Any, Unpack
 
+from leaseforge.client.acknowledged import AcknowledgedJobs
 from leaseforge.client.methods import operation
 from leaseforge.client.plans import LimitChanges, or_random
 from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
@@ -21,6 +22,8 @@ from leaseforge.tasks.current import current_context
 
 class QueueOperations:
     """Reads and changes queues."""
+
+    _acknowledged: AcknowledgedJobs
 
     @operation
     def queue(self, queue: str, /) -> Plan[QueueInfo]:
@@ -84,6 +87,7 @@ class QueueOperations:
     @operation
     def purge(self, queue: str, /, *, erase: bool = False, action_id: str | None = None) -> Plan[int]:
         """Deletes the jobs of a queue that are ready or held now, and returns their number."""
+        self._acknowledged.forget_queues(queue)
         info = yield from get_queue(queue)
         options = _purge_options(action_id, erase=erase)
         purged = yield from queue_actions.purge_queue(

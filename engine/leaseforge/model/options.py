@@ -142,6 +142,7 @@ _CONFLICTS = (
     Conflict("debounce_for", "debounce", "must be at least as long as debounce", operator.lt),
     Conflict("expires_at", "expires", "cannot be combined with a duration to expire"),
 )
+_MAY_CONFLICT = frozenset(conflict.name for conflict in _CONFLICTS)
 
 
 def read_options(values: Mapping[str, Any]) -> dict[str, Any]:
@@ -162,7 +163,7 @@ def find_problems(options: Mapping[str, Any]) -> list[FieldProblem]:
         problems += option.type.check(name, value)
         if option.needs and option.needs not in options and value is not False:
             problems.append(FieldProblem(name, f"needs the option {option.needs}"))
-    if len(options) > 1:
+    if len(options) > 1 and not _MAY_CONFLICT.isdisjoint(options):
         valid = without_options(options, {problem.field for problem in problems}) if problems else options
         problems += [FieldProblem(conflict.name, conflict.message) for conflict in find_conflicts(valid)]
     return problems

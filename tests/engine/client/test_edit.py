@@ -1,5 +1,6 @@
 """A job that waits for a retry gets a new payload, and runs at once."""
 
+import pydantic
 import pytest
 
 from leaseforge import BadInput, JobNotFound, PayloadTooLarge, task
@@ -100,6 +101,22 @@ async def test_search_finds_the_new_values(client, live_queue):
     await client.edit(job_id, {"order": 2})
 
     assert [[job.id for job in await client.jobs(f"order:{number}")] for number in (1, 2)] == [[], [job_id]]
+
+
+class Order(pydantic.BaseModel):
+    number: int
+    shop: str = "main"
+
+
+@pytest.mark.parametrize("permanent", ["", "permanent"], ids=["edit", "retry"])
+async def test_search_finds_the_default_of_a_field_that_stays_unset(client, live_queue, permanent):
+    job_id = fail(live_queue, start(live_queue, search=("shop:outlet",)), permanent=permanent)
+    order = Order(number=2)
+
+    assert await (client.retry(job_id, payload=order) if permanent else client.edit(job_id, order))
+
+    assert [job.id for job in await client.jobs("shop:main")] == [job_id]
+    assert (await client.job(job_id)).payload == b'{"number":2}'
 
 
 async def test_bad_input_changes_nothing(client, live_queue):

@@ -25,7 +25,7 @@ from leaseforge.model.jobs import Job, LogLine
 from leaseforge.model.query import parse_query
 from leaseforge.model.states import ResultCode
 from leaseforge.model.steps import MAX_STEPS, Step, encode_signal
-from leaseforge.model.validation import encode_payload
+from leaseforge.model.validation import encode_short_and_full
 from leaseforge.store.call import Plan
 
 
@@ -98,8 +98,10 @@ class JobOperations:
         Raises StepNotFound, or UniqueKeyTaken if an unfinished job has the same unique key.
         """
         # `...` keeps the payload, because None is a payload too.
-        body = None if payload is ... else _encode_new_payload(job, payload)
-        action = partial(job_actions.retry_job, payload=body, from_step=from_step, action_id=or_random(action_id))
+        body, full = (None, None) if payload is ... else _encode_new_payload(job, payload)
+        action = partial(
+            job_actions.retry_job, payload=body, full_payload=full, from_step=from_step, action_id=or_random(action_id)
+        )
         return _try_action(job, action)
 
     @operation
@@ -125,11 +127,12 @@ class JobOperations:
         """
         if old_payload is not None and not isinstance(old_payload, bytes):
             raise BadInput([FieldProblem("old_payload", "must be bytes: pass `client.job(job).payload`")])
-        body, action_id = _encode_new_payload(job, payload), or_random(action_id)
+        body, full = _encode_new_payload(job, payload)
+        edit = partial(edit_job, action_id=or_random(action_id), payload=body, full_payload=full)
 
         def act(job_id: str, *, queue: str | None) -> Plan[ResultCode]:
             old = (yield from get_job(job_id, queue=queue)).payload or b"" if old_payload is None else old_payload
-            return (yield from edit_job(job_id, queue=queue, action_id=action_id, payload=body, old_payload=old))
+            return (yield from edit(job_id, queue=queue, old_payload=old))
 
         return _try_action(job, act)
 
@@ -194,8 +197,8 @@ class JobOperations:
         yield from follow_job(action, *id_and_queue(job))
 
 
-def _encode_new_payload(job: JobOrId, payload: object) -> bytes:
-    return encode_payload(payload, job.task.decode if isinstance(job, JobRef) and job.task else None)
+def _encode_new_payload(job: JobOrId, payload: object) -> tuple[bytes, bytes]:
+    return encode_short_and_full(payload, job.task.decode if isinstance(job, JobRef) and job.task else None)
 
 
 def _try_action(job: JobOrId, action: Callable[..., Plan[ResultCode]]) -> Plan[bool]:

@@ -27,13 +27,19 @@ def edit_call(
 
 
 def edit_job(
-    job_id: str, *, queue: str | None = None, action_id: str, payload: bytes, old_payload: bytes | None
+    job_id: str,
+    *,
+    queue: str | None = None,
+    action_id: str,
+    payload: bytes,
+    old_payload: bytes | None,
+    full_payload: bytes | None = None,
 ) -> Plan[ResultCode]:
     """Replaces `old_payload` and runs the job now: ok or already_done. Raises BadInput, JobNotFound, InvalidTransition.
 
     None stands for a payload that the job no longer has. The call then only recognises a repeated action.
     """
     check_replay(action_id, payload)
-    search = yield from check_new_payload(job_id, queue, payload)
+    search = yield from check_new_payload(job_id, queue, payload, full_payload)
     act = partial(edit_call, action_id=action_id, payload=payload, old_payload=old_payload, search=search)
     return (yield from act_on_job("edit", job_id, queue, act))

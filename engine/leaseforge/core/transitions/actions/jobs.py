@@ -159,6 +159,7 @@ def retry_job(
     queue: str | None = None,
     action_id: str,
     payload: bytes | None = None,
+    full_payload: bytes | None = None,
     from_step: int | str | None = None,
 ) -> Plan[ResultCode]:
     """Runs a dead job again, with another payload if one is given: ok or already_done.
@@ -167,7 +168,7 @@ def retry_job(
     Raises BadInput, JobNotFound, InvalidTransition, UniqueKeyTaken, StepNotFound.
     """
     check_replay(action_id, payload)
-    search = () if payload is None else (yield from check_new_payload(job_id, queue, payload))
+    search = () if payload is None else (yield from check_new_payload(job_id, queue, payload, full_payload))
     act = partial(retry_call, action_id=action_id, payload=payload, search=search)
     return (yield from _replay("retry", job_id, queue, act, from_step))
 

@@ -11,14 +11,19 @@ from leaseforge.store.call import Plan
 _KEY_CHANGED = "would give the job another key, and a job keeps its key: enqueue a new job instead"
 
 
-def check_new_payload(job_id: str, queue: str | None, payload: bytes) -> Plan[tuple[str, ...]]:
-    """Returns the search tags that the job gets with it. Raises BadInput, JobNotFound."""
+def check_new_payload(
+    job_id: str, queue: str | None, payload: bytes, full_payload: bytes | None
+) -> Plan[tuple[str, ...]]:
+    """Returns the search tags that the job gets with it. Raises BadInput, JobNotFound.
+
+    `full_payload` also has the unset fields of models, so that a search finds their defaults.
+    """
     job = yield from get_job(job_id, queue=queue)
     if (yield from changes_key(job, payload)):
         raise BadInput([FieldProblem("payload", _KEY_CHANGED)])
     fields = sorted((yield from list_search_fields()), key=lambda field: field.position)
     names = [field.name for field in fields if field.type == job.type]
-    return search_tags(payload, names + [tag.partition(":")[0] for tag in job.search])
+    return search_tags(full_payload or payload, names + [tag.partition(":")[0] for tag in job.search])
 
 
 def changes_key(job: Job, payload: bytes) -> Plan[bool]:

@@ -46,6 +46,21 @@ def crawl(seen: list[str]):
     if len(seen) == 2:
         return [*seen, RELEASE]
     return Continue(payload={"seen": [*seen, RELEASE]}, after=0 if seen else 600)
+
+@task(queue="shared")
+def invoice(customer: str, release: str) -> str:
+    return customer
+
+@task(max_attempts=1)
+def bill(by_position: bool) -> list:
+    steps = Steps()
+    customers = "ab" if by_position or RELEASE == "new" else "ba"
+    jobs = [invoice.job(customer, RELEASE) for customer in customers]
+    if RELEASE == "new":
+        jobs = dict(enumerate(jobs) if by_position else zip(customers, jobs))
+    invoices = steps.map("invoices", jobs)
+    steps.wait_for("go", str, timeout=600)
+    return list(zip(customers, invoices))
 """
 
 
@@ -133,6 +148,21 @@ def test_other_release_continues_workflows_pages_and_a_bulk_operation(deploy, re
         assert client.result(trip, timeout=60) == [first, "now", second]
         assert client.result(crawl, timeout=60) == [first, second, second]
         eventually_sync(lambda: after.http.get(operation).json()["counts"]["done"] == 1, within_s=60)
+
+
+def test_latest_release_matches_changed_jobs_by_position_only_if_their_keys_are_positions(deploy, redis_url):
+    new = deploy("new")
+    with Client(redis_url) as client:
+        by_position, by_name = (new.enqueue("bill", {"by_position": value}) for value in (True, False))
+        eventually_sync(lambda: len(client.steps(by_position)) == len(client.steps(by_name)) == 2, within_s=60)
+        new.worker.end()
+        deploy("old")
+
+        client.signal(by_position, "go", "now")
+        client.signal(by_name, "go", "now")
+
+        assert client.result(by_position, timeout=60) == [["a", "a"], ["b", "b"]]
+        assert client.wait(by_name, timeout=60).state == "dead"
 
 
 @pytest.mark.one_server

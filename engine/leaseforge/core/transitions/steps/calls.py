@@ -132,6 +132,9 @@ def describe_children(children: Sequence[Child], dropped: Sequence[str]) -> dict
     """Returns a page of children as `open_page` in steps/lib/suspension.lua takes it."""
     page: dict[str, Any] = {"children": [(child.id, child.queue) for child in children], "dropped": dropped}
     if digests := {child.id: (child.digest, child.parent_digest) for child in children if child.digest}:
+        if any(child.key not in (None, position) for position, child in enumerate(children)):
+            # A worker of 2.0.0 would match changed jobs by position. It cannot read this entry, and fails instead.
+            digests["items"] = "keys", ""
         page["digests"] = msgspec.json.encode(digests).decode()
     if keys := {child.id: (child.key, child.task_name) for child in children if child.key is not None}:
         page["keys"] = msgspec.json.encode(keys).decode()

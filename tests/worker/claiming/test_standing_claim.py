@@ -92,13 +92,15 @@ async def test_a_claim_that_the_worker_has_given_up_takes_no_job(store, redis_ur
     stale.disconnect()
 
 
-async def test_waits_that_keep_failing_are_one_outage(redis_url):
+async def test_a_repeat_ends_the_outage_unless_waits_keep_failing(redis_url):
     with proxied(redis_url) as (proxy, url), capture_logs() as logs:
         proxy.blocks = lambda request: b"BLPOP" in request
         async with a_worker(url, quick, lease_s=LEASE_S):
-            await eventually(lambda: proxy.blocked >= 3)
+            await eventually(lambda: proxy.blocked >= 4)
 
-    assert {log["event"] for log in logs if log.get("part") == "standing claim"} == {"redis_lost"}
+    events = [log["event"] for log in logs if log.get("part") == "standing claim"]
+    assert events[:2] == ["redis_lost", "redis_back"]
+    assert set(events[2:]) == {"redis_lost"}
 
 
 async def test_scripts_that_redis_has_lost_during_the_wait_are_sent_again(store, redis_url, raw):

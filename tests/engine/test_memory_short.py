@@ -1,6 +1,7 @@
 """What a queue drops while Redis is short of memory, and what it never drops."""
 
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 from structlog.testing import capture_logs
@@ -678,6 +679,32 @@ def test_map_of_a_child_does_not_wait_for_the_room_of_its_parent(queue):
     fill_to(queue, 0.65)
 
     assert [stage(queue, job, queue, 5).pages for job in (other, child)] == [ResultCode.CONFLICT, ResultCode.FULL]
+
+
+@pytest.mark.parametrize("between", [["line"], ["parts"], ["parts", "line"]])
+def test_map_does_not_wait_for_the_room_of_an_ancestor_that_is_not_the_root(queue, between):
+    ancestor = start(queue)
+    with LiveQueue(queue.url, "parts") as parts:
+        queues = [parts if name == "parts" else queue for name in [*between, "line"]]
+        queue.settle(ancestor, Outcome.SUSPEND, wait=stage(queue, ancestor, queues[0], 1))
+        while queue.run(forward_follow_ups(queue.name)).left:
+            pass
+        for here, there in pairwise(queues):
+            start_children(here, here.claim_one(), [there.name])
+            here.run(forward_follow_ups(here.name))
+        job = queue.claim_one()
+        fill_to(queue, 0.65)
+
+        assert stage(queue, job, queue, 5).pages is ResultCode.FULL
+
+
+def test_map_of_a_child_waits_for_the_room_of_its_sibling(queue):
+    start_children(queue, start(queue), [queue.name] * 2)
+    first, second = queue.claim(2)
+    queue.settle(first, Outcome.SUSPEND, wait=stage(queue, first, queue, 1))
+    fill_to(queue, 0.65)
+
+    assert stage(queue, second, queue, 5).pages is ResultCode.CONFLICT
 
 
 @pytest.mark.parametrize(("second", "starts"), [("beside", False), ("after", True), ("later", True), ("inside", True)])

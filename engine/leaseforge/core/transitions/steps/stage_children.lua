@@ -56,10 +56,28 @@ local function note_map(K, id)
   redis.call('HSET', K.meta, 'last_map', id .. ' ' .. NOW_TEXT)
 end
 
+local MAX_ANCESTORS = 20
+
+-- Returns whether the job `id` waits for `job`, also through other children. The search ends at an ancestor in another
+-- queue, because a script cannot read its record.
+local function is_waiting_for(id, job)
+  local parent = job.reply_as and job.parent
+  for _ = 1, MAX_ANCESTORS do
+    if not parent then
+      return false
+    elseif id == parent or id == job.root or read_step_value(id, 'open:' .. parent) then
+      return true
+    end
+    local _, reply_as, grandparent = unpack(read_record(parent, 'reply_as', 'parent') or {})
+    parent = reply_as and grandparent
+  end
+  return false
+end
+
 -- Returns whether the last map that got room is open, or has ended only lately. A map that waits for `job` frees nothing.
 local function will_free_room(K, job)
   local id, seen_at = string.match(read_meta().last_map or '', '^(%S+) (%d+)$')
-  if job.reply_as and (id == job.parent or id == job.root) then
+  if id and is_waiting_for(id, job) then
     return false
   end
   local last = id and redis.pcall('HMGET', record_key(id), 'state', 'children') or {}

@@ -590,3 +590,12 @@ def test_new_payloads_count_towards_the_size_of_a_call(outcome):
         job.settlement = Settlement(job.claim.id, job.claim.token, outcome, revision=revision)
 
     assert [len(take_batch(ended, 200)[0]) for _ in range(2)] == [4, 2]
+
+
+@pytest.mark.parametrize(("on_failure", "sizes"), [("", [6, 0]), ('["clean_up","default"]', [4, 2])])
+def test_payloads_that_a_hook_may_copy_count_towards_the_size_of_a_call(on_failure, sizes):
+    ended = deque(claimed_job(Clock(), claimed("work", payload=b"x" * 1_000_000)) for _ in range(6))
+    for job in ended:
+        job.settlement = Settlement(job.claim.id, job.claim.token, Outcome.FAIL, on_failure=on_failure)
+
+    assert [len(take_batch(ended, 200)[0]) for _ in range(2)] == sizes

@@ -573,6 +573,7 @@ def complete_children(queue, results, *, there=None, step_result=LARGE, **detail
     claims = {claim.id: claim for claim in there.claim(len(ids))}
     for child, result in zip(ids, results, strict=True):
         there.settle(claims[child], Outcome.COMPLETE, result=result, **details)
+    there.run(forward_follow_ups(there.name))
     there.age("completed", ids, 60_000)
     return parent.id, ids
 
@@ -611,7 +612,20 @@ def test_completed_children_of_a_large_map_go_early(queue):
             pass
         child = there.claim_one()
         there.settle(child, Outcome.COMPLETE, result=b"2" * 5000)
+        there.run(forward_follow_ups(there.name))
         there.age("completed", [child.id], 60_000)
+        fill_to(there, 0.65)
+
+        sweep_all(there)
+
+        assert stored(there, "completed") == set()
+
+
+def test_completed_children_go_early_if_only_their_results_make_the_parent_large(queue):
+    with LiveQueue(queue.url, "parts") as there:
+        complete_children(queue, [b"2" * 250_000] * 17, there=there, step_result=b"1")
+        while there.run(forward_follow_ups(there.name)).left:
+            pass
         fill_to(there, 0.65)
 
         sweep_all(there)

@@ -86,9 +86,6 @@ local function store_extra(id, payload, priority, extra, due)
   if extra.cost then
     note_in_queue('costs')
   end
-  if extra.large_values then
-    note_in_queue('large_values')
-  end
   for i = 1, #OPTIONAL do
     if extra[OPTIONAL[i]] then
       set(OPTIONAL[i], extra[OPTIONAL[i]])

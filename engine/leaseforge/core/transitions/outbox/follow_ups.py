@@ -107,8 +107,8 @@ def forward_follow_ups(queue: str, *, limit: int = 50, forwarder: str = "") -> P
     messages = [
         Message(entry.parent, entry.queue, *entry.job[:3]) for entry in waiting if entry.parent in (REPLY, CANCEL)
     ]
-    delivered, postponed = yield from deliver_messages(messages, has_more=total + paging_jobs > len(waiting))
-    done = [(message.id, message.kind, "") for message in delivered]
+    delivery = yield from deliver_messages(messages, has_more=total + paging_jobs > len(waiting))
+    done = [(message.id, message.kind, "") for message in delivery.delivered]
     refused = 0
     temporary_digests: dict[str, list[str]] = {}
     by_queue: dict[str, list[OutboxEntry]] = {}
@@ -140,9 +140,9 @@ def forward_follow_ups(queue: str, *, limit: int = 50, forwarder: str = "") -> P
             refused += bool(refusal)
     left = max(0, total - len(done))
     if forwarder and total:  # it also forwards what others have added during its turn
-        left = yield from remove_forwarded_call(queue, done, forwarder)
+        left = yield from remove_forwarded_call(queue, done, forwarder, has_large_values=delivery.has_large_values)
     elif done:
-        yield from remove_forwarded_call(queue, done)
+        yield from remove_forwarded_call(queue, done, has_large_values=delivery.has_large_values)
     for target, digests in temporary_digests.items():
         if digests:
             with suppress(StoreError):  # the keys then expire after a day
@@ -151,7 +151,7 @@ def forward_follow_ups(queue: str, *, limit: int = 50, forwarder: str = "") -> P
         yield from report_batches(queue)
     if paging_jobs and (yield from advance_children_call(queue)):
         yield from advance_children_call(queue)  # two pages fill the next round
-    is_blocked, has_advanced = len(done) + postponed < len(waiting), paging_jobs > 0
+    is_blocked, has_advanced = len(done) + delivery.postponed < len(waiting), paging_jobs > 0
     return ForwardResult(len(done) - refused, refused, left + has_advanced, is_blocked, has_advanced=has_advanced)
 
 
@@ -185,10 +185,13 @@ def enqueue_forwarded_call(queue: str, jobs: Sequence[PackedJob]) -> Call[Enqueu
     return script_call("enqueue_forwarded", queue, (), call.read, call.rest)
 
 
-def remove_forwarded_call(queue: str, done: Sequence[tuple[str, str, str]], forwarder: str = "") -> Call[int]:
+def remove_forwarded_call(
+    queue: str, done: Sequence[tuple[str, str, str]], forwarder: str = "", *, has_large_values: bool = False
+) -> Call[int]:
     """Removes follow-ups, given as (id, parent id, reason of a refusal or ''). Returns the size of the outbox."""
     rest: list[Arg] = [word for entry in done for word in entry]
-    return script_call("remove_forwarded", queue, (("forwarder", forwarder),), int, rest)
+    args = (("forwarder", forwarder), ("large_values", int(has_large_values)))
+    return script_call("remove_forwarded", queue, args, int, rest)
 
 
 def expire_forwarded_call(queue: str, digests: Sequence[str]) -> Call[ResultCode]:

@@ -5,7 +5,7 @@
 --
 -- keys guard
 -- ARGV[1...] parent text | child text | outcome bytes | changed_types text or empty
--- returns ok
+-- returns 1 if the queue has had large values
 -- flags allow-oom
 -- uses queue, steps
 local function note_missing(id, child, is_missing)
@@ -25,5 +25,5 @@ local function receive_replies(K, A)
       receive_reply(A.parent[i], A.child[i], A.outcome[i], A.changed_types[i] ~= '' and A.changed_types[i])
     end
   end
-  return 'ok'
+  return read_meta().large_values and 1 or 0
 end

@@ -4,14 +4,18 @@
 -- Any other refused job is stored as a dead job in this queue.
 --
 -- keys guard, meta, counts, ready, running, scheduled, groups, types, wake, outbox
--- ARGV[1] forwarder text name of the caller, whose turn ends: see read_outbox
--- ARGV[2...] id text | parent text | refusal text or empty
+-- ARGV[1] forwarder    text name of the caller, whose turn ends: see read_outbox
+-- ARGV[2] large_values int  1: the queue of a parent has had large values, so trim.lua may remove its children early
+-- ARGV[3...] id text | parent text | refusal text or empty
 -- returns size of the outbox
 -- flags allow-oom
 -- uses queue, outbox, unstored_jobs
 local function remove_forwarded(K, A)
   if redis.call('HGET', K.meta, 'forwarder') == A.forwarder then
     redis.call('HDEL', K.meta, 'forwarder', 'forwarding_until')
+  end
+  if A.large_values == '1' then
+    note_in_queue('large_values')
   end
   for i = 1, #A.id do
     local packed = redis.call('HGET', K.outbox, A.id[i])

@@ -141,10 +141,13 @@ def describe_children(children: Sequence[Child], dropped: Sequence[str]) -> dict
     return page
 
 
-def receive_replies_call(queue: str, replies: Sequence[tuple[str, str, bytes]]) -> Call[ResultCode]:
-    """Stores outcomes of children in their parents, given as (parent id, child id, outcome with its mark)."""
+def receive_replies_call(queue: str, replies: Sequence[tuple[str, str, bytes]]) -> Call[bool]:
+    """Stores outcomes of children in their parents, given as (parent id, child id, outcome with its mark).
+
+    Returns whether the queue has had large values.
+    """
     rest: list[Arg] = [word for parent, child, outcome in replies for word in (parent, child, *split_mark(outcome))]
-    return replicated(script_call("receive_replies", queue, (), read_result_code, rest), ReplicaWait.IN_CLUSTER)
+    return replicated(script_call("receive_replies", queue, (), bool, rest), ReplicaWait.IN_CLUSTER)
 
 
 def signal_job(job_id: str, name: str, value: bytes, *, queue: str | None = None) -> Plan[ResultCode]:

@@ -1,16 +1,6 @@
 -- Checks and stores the jobs that an attempt has enqueued. Those for other queues go to the outbox.
 -- uses queue, enqueue, outbox, unstored_jobs
 
--- A child passes the flag `large_values` on to its queue, which then removes completed children early: see trim.lua.
-local function with_large_values(packed_extra)
-  local extra = packed_extra ~= '' and cmsgpack.unpack(packed_extra) or NO_FIELDS
-  if not extra.reply_as then
-    return packed_extra
-  end
-  extra.large_values = '1'
-  return cmsgpack.pack(extra)
-end
-
 -- Unpacks the follow-ups of one job: strings with their lengths in front, first the queue, then the arguments of
 -- enqueue. Returns `own`, the arguments for this queue, and `outgoing`, the jobs for the outbox. Raises if they
 -- cannot be stored.
@@ -24,9 +14,6 @@ local function read_follow_ups(K, parent, packed)
           own[#own + 1] = fields[i]
         end
       else
-        if read_meta().large_values then
-          fields[#fields] = with_large_values(fields[#fields])
-        end
         local entry = pack_entry({ parent, unpack(fields) })
         outgoing[#outgoing + 1] = { id = fields[2], entry = entry, batch = read_entry(entry).batch }
       end

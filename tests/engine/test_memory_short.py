@@ -695,9 +695,10 @@ def test_map_of_a_child_does_not_wait_for_the_room_of_its_parent(queue):
     assert [stage(queue, job, queue, 5).pages for job in (other, child)] == [ResultCode.CONFLICT, ResultCode.FULL]
 
 
-@pytest.mark.parametrize("between", [["line"], ["parts"], ["parts", "line"]])
+@pytest.mark.parametrize("between", [["line"], ["parts"], ["parts", "line"], ["parts", "parts"]])
 def test_map_does_not_wait_for_the_room_of_an_ancestor_that_is_not_the_root(queue, between):
-    ancestor = start(queue)
+    start_children(queue, start(queue), [queue.name])
+    ancestor = queue.claim_one()
     with LiveQueue(queue.url, "parts") as parts:
         queues = [parts if name == "parts" else queue for name in [*between, "line"]]
         queue.settle(ancestor, Outcome.SUSPEND, wait=stage(queue, ancestor, queues[0], 1))
@@ -712,8 +713,14 @@ def test_map_does_not_wait_for_the_room_of_an_ancestor_that_is_not_the_root(queu
         assert stage(queue, job, queue, 5).pages is ResultCode.FULL
 
 
-def test_map_of_a_child_waits_for_the_room_of_its_sibling(queue):
-    start_children(queue, start(queue), [queue.name] * 2)
+@pytest.mark.parametrize(("parents", "children"), [(1, 2), (2, 1)], ids=["sibling", "other family"])
+@pytest.mark.parametrize("is_same_queue", [True, False])
+def test_map_of_a_child_waits_for_the_room_of_another_child(queue, is_same_queue, parents, children):
+    with LiveQueue(queue.url, "parts") as parts:
+        there = queue if is_same_queue else parts
+        for parent in [start(there) for _ in range(parents)]:
+            start_children(there, parent, [queue.name] * children)
+        there.run(forward_follow_ups(there.name))
     first, second = queue.claim(2)
     queue.settle(first, Outcome.SUSPEND, wait=stage(queue, first, queue, 1))
     fill_to(queue, 0.65)

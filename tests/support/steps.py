@@ -47,7 +47,8 @@ def finish_part(queue: LiveQueue, job: Claim, payload: object = NO_PAYLOAD, **de
 
 
 def child_of(parent: Claim, queue: str) -> NewJob:
-    return replace(new_job("child", queue=queue), parent=Parent(parent.id, parent.queue, parent.type), root=parent.id)
+    job = replace(new_job("child", queue=queue), parent=Parent(parent.id, parent.queue, parent.type))
+    return replace(job, root=parent.root or parent.id)
 
 
 def start_children(queue: LiveQueue, parent: Claim, queues: Sequence[str], kept: Sequence[Child] = ()) -> list[str]:

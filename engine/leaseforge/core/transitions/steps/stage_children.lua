@@ -58,26 +58,30 @@ end
 
 local MAX_ANCESTORS = 20
 
--- Returns whether the job `id` waits for `job`, also through other children. The search ends at an ancestor in another
--- queue, because a script cannot read its record.
-local function is_waiting_for(id, job)
+-- Returns whether the job `id` may wait for `job`, also through other children.
+local function may_wait_for(id, job)
   local parent = job.reply_as and job.parent
   for _ = 1, MAX_ANCESTORS do
     if not parent then
       return false
-    elseif id == parent or id == job.root or read_step_value(id, 'open:' .. parent) then
+    elseif id == parent or id == job.root then
       return true
     end
-    local _, reply_as, grandparent = unpack(read_record(parent, 'reply_as', 'parent') or {})
+    local state, reply_as, grandparent = unpack(read_record(parent, 'reply_as', 'parent') or {})
+    if not state then
+      break
+    end
     parent = reply_as and grandparent
   end
-  return false
+  -- A script cannot read an ancestor in another queue. Above it may be any job of the family but its own children.
+  local _, root, other_parent = unpack(read_record(id, 'root', 'parent') or {})
+  return root == job.root and other_parent ~= parent
 end
 
 -- Returns whether the last map that got room is open, or has ended only lately. A map that waits for `job` frees nothing.
 local function will_free_room(K, job)
   local id, seen_at = string.match(read_meta().last_map or '', '^(%S+) (%d+)$')
-  if id and is_waiting_for(id, job) then
+  if id and may_wait_for(id, job) then
     return false
   end
   local last = id and redis.pcall('HMGET', record_key(id), 'state', 'children') or {}

@@ -1,9 +1,10 @@
 """Commits the jobs of `enqueue` together with Django's transaction. Works without the app.
 
 Each job is a row of the table, and a hook of `on_commit` that sends it. A TestCase never commits, so it writes no row.
+Django has no signal after its last hook, or at the end of a block in a TestCase. So we wrap a method for each.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
@@ -62,12 +63,12 @@ class Transaction:
         connection = self.connection
         if self.is_test_case:
             connection.savepoint_commit = partial(_release_savepoint, connection)
-        elif self._table and pending.store and not self._is_refused and not connection.get_rollback():
+        else:
+            connection.run_and_clear_commit_hooks = partial(_run_hooks, connection)
+        if self._table and pending.store and not self._is_refused and not connection.get_rollback():
             pending.has_row = self._write_row(self._table, pending, pending.store)
-        previous = connection.run_on_commit[-1][1] if connection.run_on_commit and not self.is_test_case else None
-        hook = _Hook(self, pending, previous.neighbours if isinstance(previous, _Hook) else [])
         self.index.add(pending)
-        self.on_commit(hook)
+        self.on_commit(_Hook(self, pending))
 
     def on_commit(self, hook: Callable[[], object]) -> None:
         """Tests replace Django's function with one that has no parameter `using`."""
@@ -83,8 +84,8 @@ class Transaction:
             [(self._postgres_id,)] = table.execute("SELECT CASE WHEN NOT pg_is_in_recovery() THEN txid_current() END")
         return False
 
-    def store_jobs(self, jobs: Sequence[PendingJob]) -> None:
-        """Call it after the commit. Raises the first error, after it has tried all jobs."""
+    def store_jobs(self, jobs: Sequence[PendingJob]) -> list[Exception]:
+        """Call it after the commit. Logs and returns the errors."""
         errors: list[Exception] = []
         for store, group in groupby(jobs, key=lambda pending: pending.store if pending.has_row else None):
             neighbours = list(group)
@@ -96,7 +97,7 @@ class Transaction:
                 errors += store_pending(neighbours)
         if errors and isinstance(errors[0], LeaseforgeError) and not self.is_test_case:
             errors[0].add_note("The database transaction is committed, but not all its jobs may be stored.")
-        _raise_first(errors)
+        return errors
 
     def _send_rows(self, table: Table, store: SyncStore, jobs: Sequence[PendingJob]) -> list[Exception]:
         if store not in self._senders:
@@ -119,12 +120,11 @@ class Transaction:
 
 
 class _Hook:
-    """The first of several hooks in a row stores all their jobs. So the jobs keep their place among other hooks."""
+    """Keeps the place of a job among the program's hooks. Django drops it at a rollback."""
 
-    def __init__(self, transaction: Transaction, pending: PendingJob, neighbours: list[PendingJob]) -> None:
-        self.transaction, self.pending, self.neighbours = transaction, pending, neighbours
+    def __init__(self, transaction: Transaction, pending: PendingJob) -> None:
+        self.transaction, self.pending = transaction, pending
         self.needs_capture = transaction.needs_capture
-        neighbours.append(pending)
 
     @property
     def is_done(self) -> bool:
@@ -132,9 +132,8 @@ class _Hook:
         return not is_pending(self.pending.handle)
 
     def __call__(self) -> None:
-        if jobs := self.neighbours.copy():
-            self.neighbours.clear()
-            self.transaction.store_jobs(jobs)
+        """Only a test calls a single hook."""
+        _raise_first(self.transaction.store_jobs([self.pending]))
 
     def __del__(self) -> None:
         if self.needs_capture:  # the rollback is that of the test, and worth no warning
@@ -242,6 +241,30 @@ def _can_wait_for_orm_thread() -> bool:
     if getattr(AsyncToSync.executors, "current", None):
         return True
     return has_database() and bool(default_options().get("on_commit"))
+
+
+def _run_hooks(connection: Any) -> None:
+    """Runs the hooks in Django's order, and stores neighbouring jobs together. An error of a job is raised last."""
+    entries, connection.run_on_commit = connection.run_on_commit, []
+    groups = groupby(entries, key=lambda entry: isinstance(entry[1], _Hook))
+    errors: list[Exception] = []
+    try:
+        for are_jobs, group in groups:
+            if are_jobs:
+                errors += _store_entries(group)
+            else:
+                connection.run_on_commit = list(group)
+                type(connection).run_and_clear_commit_hooks(connection)
+    finally:  # an error in a hook of the program skips its later hooks, but no job
+        for are_jobs, group in groups:
+            if are_jobs:
+                _store_entries(group)
+    _raise_first(errors)
+
+
+def _store_entries(entries: Iterable[Any]) -> list[Exception]:
+    hooks: list[_Hook] = [entry[1] for entry in entries]
+    return hooks[0].transaction.store_jobs([hook.pending for hook in hooks])
 
 
 def _is_in_test_case(connection: Any) -> bool:

@@ -62,15 +62,9 @@ class PendingJob:
         return True
 
     def drop(self) -> None:
-        """Forgets a job whose commit hook was not called. That does not say whether it has committed."""
-        if not self.take():
-            return
-        if self.has_row:
-            message = "job %s of type %s is dropped: its transaction was rolled back. If a commit hook failed instead, "
-            message += "a worker sends the job"
-        else:
-            message = "job %s of type %s is dropped: its transaction was rolled back, or an earlier commit hook failed"
-        _log.warning(message, _shown_id(self.job), self.job.type)
+        """Forgets the job, unless it is stored."""
+        if self.take():
+            log_dropped(self.job)
 
 
 def prepare_job(job: NewJob) -> None:

@@ -295,32 +295,36 @@ class WithCommits(Cases, TransactionTestCase):
             assert Sender(DjangoTable(connection), target, is_worker=True).relay() is None
         assert not DjangoTable(connection).read_page(0)
 
-    def test_relay_stores_the_jobs_after_an_earlier_hook_has_raised(self):
-        ordered = self.note.using(key="ada", ordered=True)
-        with self.assertLogs("leaseforge") as logs:
-            try:
-                with transaction.atomic():
-                    transaction.on_commit(fail)
-                    jobs = enqueue_in_every_way()
-                    ordered.enqueue(1)
-            except LookupError:  # its traceback still holds the hooks
-                transaction.atomic(ordered.enqueue)(2)
-                self.redis.enqueue(ordered.job(3))
-        self.relay()
+    def test_jobs_are_stored_although_an_earlier_hook_raises(self):
+        ordered, hooks = self.note.using(key="ada", ordered=True), []
+        with self.assertRaisesMessage(LookupError, "in a hook"), transaction.atomic():
+            transaction.on_commit(fail)
+            jobs = enqueue_in_every_way()
+            transaction.on_commit(partial(hooks.append, "ran"))
+            ordered.enqueue(1)
+        ordered.enqueue(2)
 
-        assert (count_stored(jobs), self.run_notes()) == (4, [1, 2, 3])
-        assert "If a commit hook failed instead, a worker sends the job" in logs.output[0]
+        assert (count_stored(jobs), self.run_notes(), hooks) == (4, [1, 2], [])
+        assert not DjangoTable(connection).read_page(0)
 
-    def test_refusal_at_the_commit_is_raised_and_loses_no_other_job(self):
+    def test_job_without_a_row_is_stored_although_an_earlier_hook_raises(self):
+        refusal = mock.patch.object(DjangoTable, "write", return_value=False)
+        with self.assertRaisesMessage(LookupError, "in a hook"), refusal, transaction.atomic():
+            transaction.on_commit(fail)
+            job = self.note.enqueue(1)
+
+        assert count_stored([job]) == 1
+
+    def test_refusal_at_the_commit_is_raised_after_all_jobs_and_hooks(self):
+        hooks = []
         with self.assertRaises(IdempotencyConflict) as raised, self.assertLogs("leaseforge"), transaction.atomic():
             self.note.using(idempotency_key="once").enqueue(1)
             self.note.enqueue(2)
-            transaction.on_commit(list)
+            transaction.on_commit(partial(hooks.append, "ran"))
             self.note.enqueue(3)
             self.redis.enqueue(self.note.using(idempotency_key="once").job(0))
-        self.relay()
 
-        assert self.run_notes() == [0, 2, 3]
+        assert (self.run_notes(), hooks) == ([0, 2, 3], ["ran"])
         assert "transaction is committed" in raised.exception.__notes__[0]
 
     def test_rollback_to_a_savepoint_by_its_id_drops_the_job(self):

@@ -190,10 +190,8 @@ def finish_pending(jobs: Iterable[PendingJob], answers: Mapping[str, Stored | No
     The handle of a job that stays in the table keeps the answer of the check.
     """
     errors: list[Exception] = []
-    for job_id in list(late_jobs):
-        if is_late(job_id):
-            break
-        late_jobs.pop(job_id, None)
+    if None in answers.values():
+        _prune_late_jobs()
     for pending in jobs:
         if not pending.take():
             continue
@@ -204,6 +202,13 @@ def finish_pending(jobs: Iterable[PendingJob], answers: Mapping[str, Stored | No
         else:
             late_jobs[_shown_id(pending.job)] = time.monotonic() + LATE_FOR_S
     return errors
+
+
+def _prune_late_jobs() -> None:
+    for job_id in list(late_jobs):  # a copy, because other threads change it
+        if is_late(job_id):
+            break
+        late_jobs.pop(job_id, None)
 
 
 def _finish(pending: PendingJob, *stored: Stored) -> list[Exception]:

@@ -42,6 +42,8 @@ _FAILED = 3
 """The status of a Postgres transaction after an error, in both versions of psycopg."""
 _joined: ContextVar[Transaction | None] = ContextVar("joined_transaction", default=None)
 """Set during `call_with_commit`."""
+_is_committing: ContextVar[bool] = ContextVar("is_committing", default=False)
+"""True during `_run_hooks`. A hook may commit another transaction."""
 
 
 class Transaction:
@@ -108,8 +110,12 @@ class Transaction:
             for page in batched(ended, MAX_BULK, strict=False):
                 table.delete(page)
         answers = sender.send_commit([pending.job for pending in jobs if is_pending(pending.handle)])
-        sender.relay_if_due()
         return finish_pending(jobs, answers)
+
+    def relay_if_due(self) -> None:
+        """Call it after the last hook. Otherwise the jobs of a long transaction would overtake its hooks."""
+        for sender in self._senders.values():
+            sender.relay_if_due()
 
     def _was_rolled_back(self) -> bool:
         """After a caught error, Postgres rolls back in silence, and Django runs the hooks. No row shows that here."""
@@ -212,7 +218,7 @@ def _find_current(connection: Any) -> Transaction | None:
 
 
 def _is_open(reference: ref[Transaction]) -> bool:
-    """Hooks can outlive their transaction, in the traceback of an error."""
+    """False from the commit on, although jobs still wait for their turn among the hooks."""
     return (found := reference()) is not None and _find_current(found.connection) is found
 
 
@@ -245,6 +251,7 @@ def _can_wait_for_orm_thread() -> bool:
 
 def _run_hooks(connection: Any) -> None:
     """Runs the hooks in Django's order, and stores neighbouring jobs together. An error of a job is raised last."""
+    committed = _find_current(connection)
     entries, connection.run_on_commit = connection.run_on_commit, []
     groups = groupby(entries, key=lambda entry: isinstance(entry[1], _Hook))
     errors: list[Exception] = []
@@ -259,6 +266,8 @@ def _run_hooks(connection: Any) -> None:
         for are_jobs, group in groups:
             if are_jobs:
                 _store_entries(group)
+    if committed and not _is_committing.get():
+        committed.relay_if_due()
     _raise_first(errors)
 
 

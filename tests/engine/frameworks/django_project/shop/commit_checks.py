@@ -288,6 +288,18 @@ class WithCommits(Cases, TransactionTestCase):
 
         assert self.run_notes() == [1, 2, 3, 4]
 
+    def test_long_transaction_relays_left_rows_only_after_its_hooks(self):
+        left = self.commit_in_outage()
+        ordered = self.note.using(key="ada", ordered=True)
+        with mock.patch("leaseforge.transactions.sender.RELAY_EVERY_S", 0), transaction.atomic():
+            ordered.enqueue(2)
+            transaction.on_commit(transaction.atomic(partial(self.note.enqueue, 3)))
+            transaction.on_commit(partial(ordered.enqueue, 4))
+            ordered.enqueue(5)
+
+        assert count_stored([left]) == 1
+        assert [number for number in self.run_notes() if number not in (1, 3)] == [2, 4, 5]
+
     def relay(self):
         """Does what a worker does after five seconds."""
         with mock.patch("leaseforge.transactions.sender.RELAY_EVERY_S", 0):

@@ -255,6 +255,7 @@ def _run_hooks(connection: Any) -> None:
     entries, connection.run_on_commit = connection.run_on_commit, []
     groups = groupby(entries, key=lambda entry: isinstance(entry[1], _Hook))
     errors: list[Exception] = []
+    token = _is_committing.set(True)
     try:
         for are_jobs, group in groups:
             if are_jobs:
@@ -263,6 +264,7 @@ def _run_hooks(connection: Any) -> None:
                 connection.run_on_commit = list(group)
                 type(connection).run_and_clear_commit_hooks(connection)
     finally:  # an error in a hook of the program skips its later hooks, but no job
+        _is_committing.reset(token)
         for are_jobs, group in groups:
             if are_jobs:
                 _store_entries(group)

@@ -99,6 +99,6 @@ def relay(alias: str, target: Target) -> int | None:
     if table is None or (table.dialect is SQLITE and connection.is_in_memory_db()):
         return None
     try:
-        return Sender(table, target, is_worker=True).relay()
+        return Sender(table, target, is_relay=True).relay()
     finally:
         connections.close_all()

@@ -135,7 +135,7 @@ def relay(engine: Engine, target: Target) -> int | None:
 
     def send() -> int | None:
         with _open_own_pool(engine) as pool:
-            return Sender(PoolTable(engine, pool), target, is_worker=True).relay()
+            return Sender(PoolTable(engine, pool), target, is_relay=True).relay()
 
     return asyncio.run(util.greenlet_spawn(send)) if engine.dialect.is_async else send()
 

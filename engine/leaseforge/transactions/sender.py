@@ -1,20 +1,25 @@
 """Moves committed rows from the table to Redis."""
 
 import logging
+import threading
 import time
-from collections.abc import Callable, Container, Iterable, Sequence
-from dataclasses import dataclass
-from itertools import batched, groupby, takewhile
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from itertools import batched, takewhile
 from operator import attrgetter
 from typing import Any, NamedTuple
 
 import msgspec
 
-from leaseforge.core.transitions.enqueue.calls import Stored, enqueue_with_times, read_receipts
-from leaseforge.model.errors import BadInput, LeaseforgeError, StoreUnavailable
-from leaseforge.model.job_request import NewJob
+from leaseforge.core.transitions.actions import journal_setting
+from leaseforge.core.transitions.enqueue.calls import Stored, confirm_durability, enqueue_with_times, read_receipts
+from leaseforge.model.errors import BadInput, LeaseforgeError, StoreAccessDenied, StoreUnavailable
+from leaseforge.model.job_request import Durability, NewJob
 from leaseforge.model.limits import MAX_BULK
 from leaseforge.model.states import ResultCode
+from leaseforge.store.call import GroupByServer
+from leaseforge.store.sync_store import SyncStore
 from leaseforge.transactions.dialects import TABLE_NAME
 from leaseforge.transactions.rows import Row, decode_job, find_line
 from leaseforge.transactions.table import MAX_ROWS, Table
@@ -23,7 +28,10 @@ RELAY_EVERY_S = 5
 """A relay also leaves younger rows to the process that wrote them."""
 ADOPT_AFTER_S = 30
 """A row for another address waits this long for the workers of that Redis."""
+_RELAY_JOURNAL_WAIT_S = 3
+"""It ends before the next pass is due."""
 _REPORT_EVERY_S = 60
+_DURABLE = (Durability.REPLICATED, Durability.JOURNAL)
 _BEHIND = "it waits for an earlier job of its key"
 _log = logging.getLogger("leaseforge")
 _committed_types: set[str] = set()
@@ -54,18 +62,25 @@ type Relay = Callable[[Target], int | None]
 class Sender:
     """Sends rows in the order of their ids. A row that stays holds back only the later rows of its line.
 
-    Use one sender for one commit, or for one pass of a relay. In an outage, only a worker tries each queue.
+    Use one sender for one commit, or for one pass of a relay. In an outage, only a relay tries each server.
+
+    A durable job is first stored without a wait, so that it delays no other job. Its row stays until its own commit
+    or a relay has seen a replica or the journal confirm it.
     """
 
-    def __init__(self, table: Table, target: Target, *, is_worker: bool = False) -> None:
-        self._table, self._target, self._is_worker = table, target, is_worker
-        self._types = target.types if is_worker else _committed_types
+    def __init__(self, table: Table, target: Target, *, is_relay: bool = False) -> None:
+        self._table, self._target, self._is_relay = table, target, is_relay
+        self._types = target.types if is_relay else _committed_types
         self._answers: dict[str, Stored] = {}
         self._causes: dict[str, object] = {}
         """For each row that stays, by its receipt: why."""
         self._held_from: dict[int | None, int] = {}
         """For each line with a row that stays: the id of the first such row."""
-        self._failures: dict[object, LeaseforgeError] = {}
+        self._failures: dict[str, LeaseforgeError] = {}
+        """By queue."""
+        self._outages: dict[str, StoreUnavailable] = {}
+        """For each server that does not answer: the error, by one of its queues."""
+        self._unconfirmed: dict[Durability, LeaseforgeError] = {}
 
     def send_commit(self, jobs: Sequence[NewJob], *, has_all_rows: bool = False) -> dict[str, Stored | None]:
         """Sends the rows of these jobs after their commit, and logs errors. Returns the answers by receipt.
@@ -77,18 +92,22 @@ class Sender:
         try:
             for page in batched(jobs, MAX_BULK, strict=False):
                 if has_all_rows and all(find_line(job) is None for job in page):
-                    self._send([_Entry(0, None, job) for job in page])
+                    durable = self._send([_Entry(0, None, job) for job in page])
                 else:
-                    self._send_own(page)
+                    durable = self._send_own(page)
+                self._confirm(durable, journal_setting.TIMEOUT_S)
         except Exception as error:
             self._causes |= {job.receipt: error for job in jobs}
         receipts = [job.receipt for job in jobs]
         if waiting := [each for each in receipts if each in self._causes and each not in self._answers]:
             message = "%d committed job(s) wait in the table %s, and will be sent later: %s"
             _log.warning(message, len(waiting), TABLE_NAME, self._causes[waiting[0]])
+        for error in self._unconfirmed.values():
+            _log.warning("Redis has the durable job(s), and the table %s keeps a copy: %s", TABLE_NAME, error)
         return dict.fromkeys(waiting) | {each: self._answers[each] for each in receipts if each in self._answers}
 
-    def _send_own(self, jobs: Sequence[NewJob]) -> None:
+    def _send_own(self, jobs: Sequence[NewJob]) -> list[NewJob]:
+        """Also sends the earlier rows of their lines. Returns those of `jobs` that need `_confirm`."""
         ids = self._table.find_ids([job.receipt for job in jobs])
         entries = [_Entry(ids[job.receipt], find_line(job), job) for job in jobs if job.receipt in ids]
         if lines := {entry.line for entry in entries if entry.line is not None}:
@@ -98,36 +117,44 @@ class Sender:
                 self._held_from |= dict.fromkeys(lines, 0)
             else:
                 entries += self._decode(earlier)
-        self._send(sorted(entries, key=attrgetter("id")))
+        durable = self._send(sorted(entries, key=attrgetter("id")))
         if missing := [job for job in jobs if job.receipt not in ids]:  # rolled back, or sent by another process
             self._answers |= self._target.run(read_receipts(missing))
+        return [job for job in durable if job.receipt in ids]
 
-    def relay_if_due(self) -> None:
-        """Call it after a commit, because no worker may know this database. Sends one page, and logs errors."""
+    def relay_if_due(self, relay: Relay, store: SyncStore) -> None:
+        """Call it after a commit, because no worker may know this database. Logs errors.
+
+        If a row is left, it starts `relay` in a thread. That is no daemon, or a short program would never send a row.
+        """
         state, now = self._table.state, time.monotonic()
         if self._failures or (state.relayed_at is not None and now - state.relayed_at < RELAY_EVERY_S):
             return
         state.relayed_at = now
-        try:
-            self.relay()
-        except Exception as error:
-            _log.warning("cannot send the jobs that are left in the table %s: %s", TABLE_NAME, error)
+        if state.relay_thread is not None and state.relay_thread.is_alive():
+            return
+        with _log_relay_error():
+            if (created_at := self._table.read_first_time()) is not None and _is_due(created_at, time.time()):
+                target = Target(str(store.address), store.run, _committed_types)
+                send = _log_relay_error()(relay)
+                state.relay_thread = threading.Thread(target=send, args=[target], name="leaseforge-relay", daemon=False)
+                state.relay_thread.start()
 
     def relay(self) -> int | None:
         """Sends the rows that are left. Logs the oldest one that stays, and returns its `created_at`."""
         after_id, now = 0, time.time()
-        oldest: Row | None = None
+        durable: list[NewJob] = []
+        unfinished: list[Row] = []
         while True:
-            # A row from the future is due too, so that a wrong clock delays no job.
-            page = takewhile(lambda row: abs(now - row.created_at) >= RELAY_EVERY_S, self._table.read_page(after_id))
-            rows = list(page)
-            self._send(self._decode(rows))
-            oldest = oldest or next((row for row in rows if row.receipt in self._causes), None)
+            rows = list(takewhile(lambda row: _is_due(row.created_at, now), self._table.read_page(after_id)))
+            durable += self._send(self._decode(rows))[: MAX_BULK - len(durable)]
+            unfinished += [row._replace(job=b"") for row in rows if row.receipt in self._causes]
             self._answers.clear()
-            if len(rows) < MAX_ROWS or not self._is_worker:
+            if len(rows) < MAX_ROWS:
                 break
             after_id = rows[-1].id
-        if oldest is None:
+        self._confirm(durable, _RELAY_JOURNAL_WAIT_S)
+        if (oldest := next((row for row in unfinished if row.receipt in self._causes), None)) is None:
             return None
         self._report(oldest)
         return oldest.created_at
@@ -156,28 +183,40 @@ class Sender:
                 self._keep(row.id, row.receipt, row.line if is_known else None, f"it is for {job.type} on {row.redis}")
         return entries
 
-    def _send(self, entries: Sequence[_Entry]) -> None:
+    def _send(self, entries: Sequence[_Entry]) -> list[NewJob]:
+        """Stores the jobs and deletes their rows. Returns the durable jobs, whose rows stay until `_confirm`."""
         by_queue: dict[str, list[_Entry]] = {}
         for entry in entries:
             by_queue.setdefault(entry.job.queue, []).append(entry)
         for queue, of_queue in by_queue.items():
-            for durability, group in groupby(of_queue, key=lambda entry: entry.job.durability):
-                self._store((queue, durability), list(group))
-        if sent := [entry.job.receipt for entry in entries if entry.job.receipt in self._answers]:
-            self._table.delete(sent)
+            self._store(queue, of_queue)
+        durable, done = [], []
+        for job in (entry.job for entry in entries if entry.job.receipt in self._answers):
+            if job.durability in _DURABLE and self._answers[job.receipt].enqueued.answer is not ResultCode.REFUSED:
+                self._causes[job.receipt] = "Redis has its job, but its durability is not confirmed"
+                durable.append(job)
+            else:
+                done.append(job.receipt)
+        if done:
+            self._table.delete(done)
+        return durable
 
-    def _store(self, scope: object, entries: Sequence[_Entry]) -> None:
-        """`scope` names the jobs that would meet the same error."""
+    def _store(self, queue: str, entries: Sequence[_Entry]) -> None:
         if self._held_from:
             self._causes |= {entry.job.receipt: _BEHIND for entry in entries if self._is_held(entry)}
             entries = [entry for entry in entries if not self._is_held(entry)]
-        jobs, stored = [entry.job for entry in entries], dict[int, Stored]()
-        if jobs and scope not in self._failures and None not in self._failures:
+        jobs, stored = [_without_wait(entry.job) for entry in entries], dict[int, Stored]()
+        if jobs and queue not in self._failures:
             try:
-                self._target.run(enqueue_with_times(jobs, stored))
+                if outage := self._find_outage(queue):
+                    self._failures[queue] = outage
+                else:
+                    self._target.run(enqueue_with_times(jobs, stored))
             except LeaseforgeError as error:
-                self._failures[None if isinstance(error, StoreUnavailable) and not self._is_worker else scope] = error
-        if failure := self._failures.get(scope) or self._failures.get(None):
+                self._failures[queue] = error
+                if isinstance(error, StoreUnavailable) and not isinstance(error, StoreAccessDenied):
+                    self._outages[queue] = error
+        if failure := self._failures.get(queue):
             for entry in entries:
                 self._keep(entry.id, entry.job.receipt, entry.line, failure)
             return
@@ -186,6 +225,34 @@ class Sender:
             if stored[position].enqueued.answer is ResultCode.REFUSED:
                 _log.error("job %s of type %s is dropped: another job has used its idempotency key", job.id, job.type)
 
+    def _find_outage(self, queue: str) -> StoreUnavailable | None:
+        """Returns an earlier error that this queue would meet too, after another timeout."""
+        failed = list(self._outages)
+        if failed and self._is_relay:
+            groups = self._target.run(iter(GroupByServer([queue, *failed])))
+            failed = [other for group in groups if queue in group for other in group if other != queue]
+        return self._outages[failed[0]] if failed else None
+
+    def _confirm(self, durable: Sequence[NewJob], journal_timeout_s: float) -> None:
+        """Waits for a replica or the journal, and deletes the rows. After a failure, it does not wait again."""
+        for durability in _DURABLE:
+            if not (jobs := [job for job in durable if job.durability is durability]):
+                continue
+            try:
+                if durability not in self._unconfirmed:
+                    self._target.run(confirm_durability(jobs, journal_timeout_s))
+            except BadInput as error:  # the journal is off, so the rows would stay for good
+                _log.error("%d committed job(s) are stored only in Redis: %s", len(jobs), error)
+            except LeaseforgeError as error:
+                self._unconfirmed[durability] = error
+            receipts = [job.receipt for job in jobs]
+            if failure := self._unconfirmed.get(durability):
+                self._causes |= dict.fromkeys(receipts, failure)
+                continue
+            self._table.delete(receipts)
+            for receipt in receipts:
+                del self._causes[receipt]
+
     def _keep(self, row_id: int, receipt: str, line: int | None, cause: object) -> None:
         self._causes[receipt] = cause
         if line is not None:
@@ -193,3 +260,20 @@ class Sender:
 
     def _is_held(self, entry: _Entry) -> bool:
         return entry.id > self._held_from.get(entry.line, entry.id)
+
+
+def _is_due(created_at: int, now: float) -> bool:
+    """A row from the future is due too, so that a wrong clock delays no job."""
+    return abs(now - created_at) >= RELAY_EVERY_S
+
+
+def _without_wait(job: NewJob) -> NewJob:
+    return replace(job, durability=Durability.LOCAL) if job.durability in _DURABLE else job
+
+
+@contextmanager
+def _log_relay_error() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        _log.warning("cannot send the jobs that are left in the table %s: %s", TABLE_NAME, error)

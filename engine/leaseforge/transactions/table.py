@@ -1,6 +1,7 @@
 """The table of pending jobs. A framework only supplies the connection."""
 
 import logging
+import threading
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
@@ -53,6 +54,8 @@ class TableState:
     is_new: bool = False
     """A transaction has created the table, and may still roll back."""
     relayed_at: float | None = None
+    relay_thread: threading.Thread | None = None
+    """The last one that a commit has started."""
     reported_at: float | None = None
     """When a relay has last logged a row that stays."""
     logged_codes: set[object] = field(default_factory=set)
@@ -217,6 +220,11 @@ class Table(ABC):
     def read_page(self, after_id: int) -> list[Row]:
         """Returns up to MAX_ROWS rows."""
         return self._read(f"id > {after_id:d}")
+
+    def read_first_time(self) -> int | None:
+        """Returns `created_at` of the first row, or None without rows."""
+        rows = self._select("created_at", "id > 0 ORDER BY id LIMIT 1")
+        return rows[0][0] if rows else None
 
     def delete(self, receipts: Collection[str]) -> None:
         """Deletes the rows that still exist."""

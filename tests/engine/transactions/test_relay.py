@@ -7,14 +7,22 @@ import threading
 import time
 
 import pytest
+from redis import Redis
 from sqlalchemy import create_engine
+from sqlalchemy.orm import Session
 from structlog.testing import capture_logs
 
 import leaseforge
-from leaseforge.model.errors import StoreUnavailable
+from leaseforge.client.default import redirect_to
+from leaseforge.core.transitions.actions.journal_setting import disable_journal, enable_journal, wait_for_postgres
+from leaseforge.core.transitions.enqueue.calls import enqueue_with_times
+from leaseforge.model.errors import ReplicasUnavailable, StoreUnavailable
+from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
 from leaseforge.observability.heartbeats import LoopHeartbeats
-from leaseforge.sqlalchemy import relay_from
+from leaseforge.sqlalchemy import enqueue_on_commit, relay_from
 from leaseforge.sqlalchemy.table import ConnectionTable, PoolTable, relay
+from leaseforge.store.call import ReplicaWait
+from leaseforge.transactions import sender
 from leaseforge.transactions.pending_jobs import prepare_job
 from leaseforge.transactions.rows import encode_rows
 from leaseforge.transactions.sender import Sender, Target
@@ -66,6 +74,20 @@ def leave(engine, target):
     return leave
 
 
+@pytest.fixture
+def waits(client, monkeypatch):
+    """Turns the journal on, and nothing copies. Lists the stored jobs at each wait for it, which ends at once."""
+    waits = []
+
+    def wait(queues, **_):
+        waits.append(stored(client))
+        return wait_for_postgres(queues, timeout_s=0)
+
+    client.run(enable_journal(max_entries=MIN_JOURNAL_ENTRIES, when_full="refuse"))
+    monkeypatch.setattr("leaseforge.core.transitions.enqueue.calls.wait_for_postgres", wait)
+    return waits
+
+
 def stored(client):
     return sorted(json.loads(client.job(job.id).payload)["number"] for job in client.jobs())
 
@@ -109,7 +131,8 @@ def test_row_for_another_address_is_sent_after_a_while_by_a_process_with_its_tas
 
 def test_row_that_cannot_be_sent_holds_back_only_its_key(engine, target, leave, client, caplog):
     leave(ordered.job(1), damage=b"\xc1")
-    leave(ordered.job(2), note.job(3), ordered.using(key="bob", durability="journal").job(4))
+    leave(ordered.job(2), note.job(3))
+    leave(ordered.using(key="bob").job(4), redis=OTHER)
     leave(ordered.using(key="bob").job(5), ordered.using(key="eve").job(6))
 
     assert relay(engine, target)
@@ -119,18 +142,110 @@ def test_row_that_cannot_be_sent_holds_back_only_its_key(engine, target, leave, 
     assert caplog.text.count("its job is unreadable") == 1
 
 
-def test_outage_of_one_queue_does_not_hold_back_the_others(engine, target, leave, client):
-    errors = [StoreUnavailable("its node is down")]
+def test_outage_of_one_node_costs_one_try_and_does_not_hold_back_the_others(engine, target, leave, client, monkeypatch):
+    def group_by_node(_client, queues):
+        return [[queue for queue in queues if queue.startswith("frozen") == is_frozen] for is_frozen in (True, False)]
 
-    def run(plan):
-        if errors:
-            raise errors.pop()
-        return client.run(plan)
+    def enqueue(jobs, answers):
+        tries.append(jobs[0].queue)
+        if jobs[0].queue.startswith("frozen"):
+            raise StoreUnavailable("its node is down")
+        return enqueue_with_times(jobs, answers)
 
-    leave(note.using(queue="first").job(1), note.job(2))
+    tries = []
+    monkeypatch.setattr(client.store, "_group_by_server", group_by_node)
+    monkeypatch.setattr(sender, "enqueue_with_times", enqueue)
+    leave(note.using(queue="frozen-a").job(0), note.using(queue="frozen-b").job(1), note.job(2))
 
-    assert relay(engine, Target(target.address, run))
-    assert stored(client) == [2]
+    assert relay(engine, target)
+    assert (stored(client), tries) == ([2], ["frozen-a", "default"])
+
+
+def test_late_journal_delays_only_the_commit_of_the_durable_job(engine, target, leave, client, waits, caplog):
+    jobs = leave(ordered.using(durability="journal").job(1), ordered.job(2))
+
+    for job in jobs:
+        assert Sender(PoolTable(engine), target).send_commit([job])[job.receipt].enqueued.id == job.id
+
+    assert (waits, stored(client)) == ([[1]], [1, 2])
+    assert [row.receipt for row in PoolTable(engine).read_page(0)] == [jobs[0].receipt]
+    assert caplog.text.count("keeps a copy") == 1
+
+
+def test_relay_waits_for_the_journal_once_after_all_pages(engine, target, leave, waits, monkeypatch):
+    for module in ("sender", "table"):
+        monkeypatch.setattr(f"leaseforge.transactions.{module}.MAX_ROWS", 2)
+    durable = ordered.using(durability="journal")
+    leave(durable.job(1), durable.using(queue="other").job(2), ordered.job(3), durable.job(4), note.job(5))
+
+    assert relay(engine, target)
+
+    assert waits == [[1, 2, 3, 4, 5]]
+    assert PoolTable(engine).execute("SELECT id FROM leaseforge_pending_jobs ORDER BY id") == [(1,), (2,), (4,)]
+
+
+@pytest.mark.usefixtures("waits")
+def test_row_restores_a_durable_job_until_the_journal_has_it(engine, target, leave, client, redis_url, monkeypatch):
+    leave(note.using(durability="journal").job(1))
+    assert relay(engine, target)
+    with Redis.from_url(redis_url) as redis:
+        redis.flushdb()
+    client.run(enable_journal(max_entries=MIN_JOURNAL_ENTRIES, when_full="refuse"))
+    monkeypatch.setattr("leaseforge.core.transitions.enqueue.calls.wait_for_postgres", lambda *_, **__: ())
+
+    assert relay(engine, target) is None
+    assert (stored(client), PoolTable(engine).read_page(0)) == ([1], [])
+
+
+@pytest.mark.usefixtures("waits")
+def test_row_of_a_durable_job_does_not_outlast_the_journal(engine, target, leave, client, caplog):
+    leave(note.using(durability="journal").job(1))
+    assert relay(engine, target)
+    client.run(disable_journal())
+
+    assert relay(engine, target) is None
+    assert (stored(client), PoolTable(engine).read_page(0)) == ([1], [])
+    assert "1 committed job(s) are stored only in Redis" in caplog.text
+
+
+def test_missing_replica_holds_back_no_other_job(engine, target, leave, client, monkeypatch):
+    def refuse(*_):
+        waits.append(stored(client))
+        raise ReplicasUnavailable("no replica")
+
+    waits, send = [], client.store._send_replicated
+    monkeypatch.setattr(
+        client.store,
+        "_send_replicated",
+        lambda write, *more: (refuse if write.call.wait is ReplicaWait.REQUIRED else send)(write, *more),
+    )
+    *_, own = leave(ordered.using(durability="replicated").job(1), ordered.job(2))
+    leave(ordered.job(3))
+
+    assert Sender(PoolTable(engine), target).send_commit([own])[own.receipt]
+    assert relay(engine, target)
+
+    assert (waits, len(PoolTable(engine).read_page(0))) == ([[1, 2, 3]], 1)
+
+
+def test_commit_does_not_wait_for_the_relay_that_it_starts(engine, leave, client, redis_url, monkeypatch):
+    def enqueue(jobs, answers):
+        if jobs[0].queue == "slow":
+            assert has_returned.wait(10)
+        return enqueue_with_times(jobs, answers)
+
+    has_returned = threading.Event()
+    monkeypatch.setattr(sender, "enqueue_with_times", enqueue)
+    leave(note.using(queue="slow").job(1))
+
+    with redirect_to(redis_url):
+        with Session(engine) as session, session.begin():
+            enqueue_on_commit(session, note.job(2))
+        assert stored(client) == [2]
+        has_returned.set()
+        PoolTable(engine).state.relay_thread.join()
+
+    assert stored(client) == [1, 2]
 
 
 def test_commit_does_not_overtake_a_long_backlog_of_its_key(engine, target, leave, redis_url):
@@ -151,7 +266,7 @@ def test_relays_at_the_same_time_store_each_job_once_and_the_last_debounce_wins(
 
     late = PoolTable(engine)
     late.read_page = lambda _: rows[:-1]  # it has read the rows before the first relay deleted them
-    Sender(late, target, is_worker=True).relay()
+    Sender(late, target, is_relay=True).relay()
 
     assert stored(client) == [1, 2, 3, 4, 8]
 

@@ -345,6 +345,16 @@ def preview_enqueue(jobs: Sequence[NewJob]) -> Plan[Enqueued]:
     return enqueued
 
 
+def confirm_durability(jobs: Sequence[NewJob], journal_timeout_s: float) -> Plan[None]:
+    """Repeats jobs that have receipts, and waits as their durability asks. Raises as `enqueue_jobs` does."""
+    if journaled := {job.queue for job in jobs if job.durability is Durability.JOURNAL}:
+        yield from check_journal_is_on()
+    for queue, positions in _chunks(jobs, skip=()):
+        yield from store_jobs(queue, [jobs[position] for position in positions])
+    if journaled:
+        yield from wait_for_postgres(journaled, timeout_s=journal_timeout_s)
+
+
 def read_receipts(jobs: Sequence[NewJob]) -> Plan[dict[str, Stored]]:
     """Returns by receipt the answers that these jobs have got. It leaves out those that were never sent."""
     answers: dict[str, Stored] = {}

@@ -65,7 +65,7 @@ class Transaction:
         connection = self.connection
         if self.is_test_case:
             connection.savepoint_commit = partial(_release_savepoint, connection)
-        else:
+        elif "run_and_clear_commit_hooks" not in vars(connection):  # else it is wrapped, perhaps by the program
             connection.run_and_clear_commit_hooks = partial(_run_hooks, connection)
         if self._table and pending.store and not self._is_refused and not connection.get_rollback():
             pending.has_row = self._write_row(self._table, pending, pending.store)
@@ -138,7 +138,7 @@ class _Hook:
         return not is_pending(self.pending.handle)
 
     def __call__(self) -> None:
-        """Only a test calls a single hook."""
+        """Django calls a single hook only in a test, or if the program has replaced our wrapper."""
         _raise_first(self.transaction.store_jobs([self.pending]))
 
     def __del__(self) -> None:

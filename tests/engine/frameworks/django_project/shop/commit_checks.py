@@ -331,6 +331,14 @@ class WithCommits(Cases, TransactionTestCase):
         assert (count_stored(jobs), self.run_notes(), hooks) == (4, [1, 2], [])
         assert not DjangoTable(connection).read_page(0)
 
+    def test_job_leaves_the_programs_wrapper_of_the_hooks_in_place(self):
+        name = "run_and_clear_commit_hooks"
+        wrapper = self.enterContext(mock.patch.object(connections["default"], name, wraps=getattr(connection, name)))
+
+        job = transaction.atomic(self.note.enqueue)(1)
+
+        assert (wrapper.call_count, count_stored([job])) == (1, 1)
+
     def test_job_without_a_row_is_stored_although_an_earlier_hook_raises(self):
         refusal = mock.patch.object(DjangoTable, "write", return_value=False)
         with self.assertRaisesMessage(LookupError, "in a hook"), refusal, transaction.atomic():

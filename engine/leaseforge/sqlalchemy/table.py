@@ -1,6 +1,7 @@
 """The table in a database of SQLAlchemy. With an asyncio driver, all calls must run in SQLAlchemy's greenlet."""
 
 import asyncio
+import socket
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import Any
@@ -125,6 +126,13 @@ class PoolTable(_EngineTable):
         return rows
 
 
+class _RelayLoop(asyncio.SelectorEventLoop):
+    """Resolves names in its own thread. A relay may run during the program's exit, when executors refuse work."""
+
+    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
+        return socket.getaddrinfo(host, port, **options)
+
+
 def has_table_support(bind: Engine | Connection | MockConnection) -> bool:
     """Returns whether the database can hold the table."""
     return bind.dialect.name in DIALECTS
@@ -137,7 +145,7 @@ def relay(engine: Engine, target: Target) -> int | None:
         with _open_own_pool(engine) as pool:
             return Sender(PoolTable(engine, pool), target, is_relay=True).relay()
 
-    return asyncio.run(util.greenlet_spawn(send)) if engine.dialect.is_async else send()
+    return asyncio.run(util.greenlet_spawn(send), loop_factory=_RelayLoop) if engine.dialect.is_async else send()
 
 
 @contextmanager

@@ -80,7 +80,8 @@ class Sender:
         """By queue."""
         self._outages: dict[str, StoreUnavailable] = {}
         """For each server that does not answer: the error, by one of its queues."""
-        self._unconfirmed: dict[Durability, LeaseforgeError] = {}
+        self._unconfirmed: dict[Durability, str] = {}
+        """For each durability whose wait has failed: why."""
 
     def send_commit(self, jobs: Sequence[NewJob], *, has_all_rows: bool = False) -> dict[str, Stored | None]:
         """Sends the rows of these jobs after their commit, and logs errors. Returns the answers by receipt.
@@ -102,8 +103,8 @@ class Sender:
         if waiting := [each for each in receipts if each in self._causes and each not in self._answers]:
             message = "%d committed job(s) wait in the table %s, and will be sent later: %s"
             _log.warning(message, len(waiting), TABLE_NAME, self._causes[waiting[0]])
-        for error in self._unconfirmed.values():
-            _log.warning("Redis has the durable job(s), and the table %s keeps a copy: %s", TABLE_NAME, error)
+        for cause in self._unconfirmed.values():
+            _log.warning("Redis has the durable job(s), and the table %s keeps a copy: %s", TABLE_NAME, cause)
         return dict.fromkeys(waiting) | {each: self._answers[each] for each in receipts if each in self._answers}
 
     def _send_own(self, jobs: Sequence[NewJob]) -> list[NewJob]:
@@ -244,7 +245,7 @@ class Sender:
             except BadInput as error:  # the journal is off, so the rows would stay for good
                 _log.error("%d committed job(s) are stored only in Redis: %s", len(jobs), error)
             except LeaseforgeError as error:
-                self._unconfirmed[durability] = error
+                self._unconfirmed[durability] = str(error).partition(". ")[0]  # without the advice to enqueue again
             receipts = [job.receipt for job in jobs]
             if failure := self._unconfirmed.get(durability):
                 self._causes |= dict.fromkeys(receipts, failure)

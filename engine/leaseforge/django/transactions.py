@@ -67,10 +67,17 @@ class Transaction:
             connection.savepoint_commit = partial(_release_savepoint, connection)
         elif "run_and_clear_commit_hooks" not in vars(connection):  # else it is wrapped, perhaps by the program
             connection.run_and_clear_commit_hooks = partial(_run_hooks, connection)
-        if self._table and pending.store and not self._is_refused and not connection.get_rollback():
-            pending.has_row = self._write_row(self._table, pending, pending.store)
         self.index.add(pending)
+        hook_count = len(connection.run_on_commit)
         self.on_commit(_Hook(self, pending))
+        if len(connection.run_on_commit) == hook_count:  # a test has replaced `on_commit`, so the row would stay
+            return
+        if self._table and pending.store and not self._is_refused and not connection.get_rollback():
+            try:
+                pending.has_row = self._write_row(self._table, pending, pending.store)
+            except BaseException:
+                pending.take()  # the program may catch the error and commit
+                raise
 
     def on_commit(self, hook: Callable[[], object]) -> None:
         """Tests replace Django's function with one that has no parameter `using`."""

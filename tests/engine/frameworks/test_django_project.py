@@ -176,7 +176,7 @@ def test_worker_without_the_app_runs_djangos_tasks(manage, processes, client, re
 def test_projects_tests_see_their_rows_and_enqueue_on_commit(manage):
     tests = manage("test", *CHECKS)
 
-    assert_passes(tests, 117)
+    assert_passes(tests, 119)
 
 
 def test_jobs_wait_for_the_commit_without_the_app(manage):
@@ -197,7 +197,7 @@ def test_first_job_of_a_program_is_stored_by_a_fork_inside_a_transaction(process
 def test_the_same_tests_pass_on_postgres(manage, database):
     tests = manage("test", *CHECKS, DATABASES={"default": database, "reports": REPORTS})
 
-    assert_passes(tests, 117)  # an open connection would keep the test database
+    assert_passes(tests, 119)  # an open connection would keep the test database
 
 
 def test_role_that_may_not_create_tables_keeps_its_orders_and_uses_the_table_after_migrate(

@@ -339,6 +339,18 @@ class WithCommits(Cases, TransactionTestCase):
 
         assert (wrapper.call_count, count_stored([job])) == (1, 1)
 
+    def test_job_leaves_no_row_if_a_test_has_replaced_on_commit(self):
+        with mock.patch("django.db.transaction.on_commit"), transaction.atomic():
+            self.note.enqueue(1)
+
+        assert not DjangoTable(connection).read_page(0)
+
+    def test_job_is_not_stored_after_its_row_has_raised(self):
+        with mock.patch.object(DjangoTable, "write", side_effect=DatabaseError), transaction.atomic():
+            self.assertRaises(DatabaseError, self.note.enqueue, 1)
+
+        assert self.run_notes() == []
+
     def test_job_without_a_row_is_stored_although_an_earlier_hook_raises(self):
         refusal = mock.patch.object(DjangoTable, "write", return_value=False)
         with self.assertRaisesMessage(LookupError, "in a hook"), refusal, transaction.atomic():

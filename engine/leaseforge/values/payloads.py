@@ -23,6 +23,7 @@ from leaseforge.values.pydantic_types import (
     find_parts,
     has_pydantic_rules,
     is_from_pydantic,
+    is_left_to_msgspec,
     is_model,
 )
 from leaseforge.values.time_formats import add_time_formats
@@ -169,7 +170,11 @@ def load_model(model: Any, value: Any) -> Any:
     if model is object:
         return value
     if isinstance(model, PydanticType):
-        return model.validate(encode_json(value))
+        body = encode_json(value)
+        if not model.only_checks:
+            return model.validate(body)
+        model.check_limits(body)
+        return msgspec.json.decode(body, type=model.annotation, dec_hook=load_model)
     if not is_model(model):
         if _is_path(model):
             return model(msgspec.convert(value, str))
@@ -180,7 +185,7 @@ def load_model(model: Any, value: Any) -> Any:
     except ValueError as error:
         if not hasattr(error, "errors"):
             raise
-        raise ValueError(describe_errors(error, model.__name__)) from None
+        raise ValueError(describe_errors(error.errors(), model.__name__)) from None
 
 
 def decoder(annotation: Any) -> Callable[[bytes], Any]:
@@ -201,7 +206,9 @@ def to_decodable(annotation: Any) -> Any:
     problem = _find_decoding_problem(annotation)
     if has_pydantic_rules(annotation) or (problem and models):
         with suppress(TypeError):
-            return create_pydantic_type(annotation)
+            cls = create_pydantic_type(annotation)
+            if not (problem and cls.only_checks):
+                return cls
     if problem:
         raise TypeError(problem)
     return annotation
@@ -210,7 +217,7 @@ def to_decodable(annotation: Any) -> Any:
 def find_unchecked_rules(annotation: Any) -> str:
     """Returns why a usable annotation has Pydantic's constraints or validators that nothing applies. Otherwise ''."""
     try:
-        if has_pydantic_rules(annotation):
+        if has_pydantic_rules(annotation, skip=is_left_to_msgspec):
             create_pydantic_type(annotation)
     except TypeError as error:
         return f"{error}. Use `msgspec.Meta` in place of Pydantic's constraints, or use a Pydantic model"
@@ -297,7 +304,12 @@ def json_schema(annotation: Any, *, has_default: bool = False, by_alias: bool = 
             return {"type": "string"}
         if not is_model(model) and not isinstance(model, PydanticType):
             raise NotImplementedError
-        schema: dict[str, Any] = (model.model_json_schema if is_model(model) else model.json_schema)(by_alias=by_alias)
+        schema: dict[str, Any]
+        if isinstance(model, PydanticType) and model.only_checks:
+            schema = msgspec.json.schema(model.annotation, schema_hook=model_schema)
+            add_time_formats(schema, model.annotation)
+        else:
+            schema = (model.model_json_schema if is_model(model) else model.json_schema)(by_alias=by_alias)
         definitions.update(schema.pop("$defs", {}))  # references start at the root of the document
         return schema
 

@@ -17,6 +17,12 @@ lazy import pydantic_core
 
 _PACKAGES = frozenset({"pydantic", "pydantic_core", "annotated_types"})
 _CONVERTING_SCHEMAS = ("function-", "json", "url", "multi-host-url")
+_LIMIT_ERRORS = (
+    *("greater_than", "less_than", "multiple_of", "finite_number", "too_", "string_too_", "string_pattern"),
+    *("decimal_max", "decimal_whole", "timezone_", "uuid_version"),
+    *("date_past", "date_future", "datetime_past", "datetime_future"),
+)
+"""The starts of Pydantic's names for a value that is outside a constraint."""
 TEXT_CONVERSIONS = ("strip_whitespace", "to_lower", "to_upper")
 
 
@@ -27,6 +33,8 @@ class PydanticType(type):
     adapter: pydantic.TypeAdapter[tuple[Any]]
     can_convert: bool
     """True if a validator outside its models may change a value."""
+    only_checks: bool
+    """True if only msgspec restores the value. Pydantic then checks its constraints."""
 
     def __instancecheck__(cls, _value: object) -> bool:
         """Msgspec checks the class of each value that a hook returns."""
@@ -37,7 +45,18 @@ class PydanticType(type):
         try:
             return cls.adapter.validate_json(b"[%b]" % body, by_name=True)[0]
         except pydantic.ValidationError as error:
-            raise ValueError(describe_errors(error, skipped=1)) from None
+            raise ValueError(describe_errors(error.errors(), skipped=1)) from None
+
+    def check_limits(cls, body: bytes) -> None:
+        """Raises ValueError for a value outside a constraint. Other errors come from the parts that it misreads."""
+        problems = []
+        with suppress(Exception):  # a `__post_init__` can raise anything for such a part
+            try:
+                cls.adapter.validate_json(b"[%b]" % body, by_name=True)
+            except pydantic.ValidationError as error:
+                problems = [each for each in error.errors() if each["type"].startswith(_LIMIT_ERRORS)]
+        if problems:
+            raise ValueError(describe_errors(problems, skipped=1))
 
     def json_schema(cls, *, by_alias: bool) -> dict[str, Any]:
         """Returns the JSON Schema of the annotation."""
@@ -68,21 +87,32 @@ def create_pydantic_type(annotation: Any) -> PydanticType:
             raise TypeError("the value could be read only once")
         if get_origin(part) is UnionType and _has_class_beside_dict(part):
             raise TypeError("a dictionary would arrive as a class of its union, without its other keys")
-        if reason := _find_lost_type(part):
-            raise TypeError(reason)
     try:
-        # In a tuple, because the adapter of a class takes no configuration. Our encoder writes bytes as Base64.
-        in_tuple: Any = GenericAlias(tuple, annotation)
-        adapter: Any = pydantic.TypeAdapter(in_tuple, config={"val_json_bytes": "base64"})
-        adapter.rebuild()
+        try:
+            adapter = _create_adapter(annotation, "rust-regex")
+        except pydantic_core.SchemaError:  # only Python's `re` understands a pattern with a look-ahead
+            adapter = _create_adapter(annotation, "python-re")
     except ImportError as error:
         raise TypeError(str(error)) from None
-    except pydantic_core.SchemaError as error:  # such as a pattern that only Python's `re` understands
+    except pydantic_core.SchemaError as error:
         raise TypeError(str(error).rpartition("\n")[2].strip()) from None
     except pydantic.PydanticUserError as error:
         raise TypeError(error.message.partition(". ")[0]) from None
-    members = {"annotation": annotation, "adapter": adapter, "can_convert": _can_convert(adapter.core_schema)}
+    can_convert, loss = _can_convert(adapter.core_schema), _find_loss(annotation)
+    if loss and can_convert:
+        if has_pydantic_rules(annotation, skip=is_left_to_msgspec):
+            raise TypeError(loss)
+        can_convert = False
+    members = {"annotation": annotation, "adapter": adapter, "can_convert": can_convert, "only_checks": bool(loss)}
     return PydanticType("PydanticType", (), members)
+
+
+def _create_adapter(annotation: Any, regex_engine: Literal["rust-regex", "python-re"]) -> Any:
+    # In a tuple, because the adapter of a class takes no configuration. Our encoder writes bytes as Base64.
+    in_tuple: Any = GenericAlias(tuple, annotation)
+    adapter: Any = pydantic.TypeAdapter(in_tuple, config={"val_json_bytes": "base64", "regex_engine": regex_engine})
+    adapter.rebuild()
+    return adapter
 
 
 def _has_class_beside_dict(union: Any) -> bool:
@@ -99,6 +129,10 @@ def _list_members(annotation: Any) -> list[Any]:
     if origin is Annotated:
         return _list_members(arguments[0])
     return _list_members(origin.__value__) if isinstance(origin, TypeAliasType) else [origin]
+
+
+def _find_loss(annotation: Any) -> str:
+    return next(filter(None, map(_find_lost_type, find_parts(annotation))), "")
 
 
 def _find_lost_type(part: Any) -> str:
@@ -123,9 +157,9 @@ def _find_lost_type(part: Any) -> str:
     return ""
 
 
-def _is_left_to_msgspec(part: Any) -> bool:
-    """The constructor of a Pydantic dataclass has checked its fields, so their constraints need no adapter."""
-    return is_from_pydantic(_class_of(part)) and bool(_find_lost_type(part))
+def is_left_to_msgspec(part: Any) -> bool:
+    """The constructor of a Pydantic dataclass has checked its fields, so a worker can do without its validators."""
+    return is_from_pydantic(_class_of(part)) and bool(_find_loss(part))
 
 
 def _class_of(part: Any) -> type:
@@ -146,9 +180,9 @@ def _can_convert(schema: object) -> bool:
     return kind != "model" and any(map(_can_convert, parts))
 
 
-def describe_errors(error: Any, *prefix: str, skipped: int = 0) -> str:
+def describe_errors(errors: Iterable[Any], *prefix: str, skipped: int = 0) -> str:
     """Returns the places and reasons of a ValidationError. Its own message quotes the input, which may be secret."""
-    problems = ((".".join(map(str, (*prefix, *each["loc"][skipped:]))), each["msg"]) for each in error.errors())
+    problems = ((".".join(map(str, (*prefix, *each["loc"][skipped:]))), each["msg"]) for each in errors)
     return "; ".join(f"{place}: {reason}" if place else reason for place, reason in problems)
 
 
@@ -163,9 +197,9 @@ def is_from_pydantic(cls: type) -> bool:
     return has_schema or any(base.__module__.partition(".")[0] in _PACKAGES for base in cls.__mro__)
 
 
-def has_pydantic_rules(annotation: Any) -> bool:
-    """Returns whether the annotation has a part from Pydantic or annotated_types that needs Pydantic's adapter."""
-    classes = map(_class_of, find_parts(annotation, skip=_is_left_to_msgspec))
+def has_pydantic_rules(annotation: Any, skip: Callable[[Any], bool] = lambda _part: False) -> bool:
+    """Returns whether the annotation has a part from Pydantic or annotated_types, apart from whole models."""
+    classes = map(_class_of, find_parts(annotation, skip))
     return any(is_from_pydantic(cls) and not is_model(cls) for cls in classes)
 
 

@@ -67,6 +67,28 @@ class Payment:
     id: UUID = field(init=False, default_factory=uuid4)
 
 
+@dataclass
+class Receipt:
+    email: Lower
+    id: UUID = field(init=False, default_factory=uuid4)
+
+
+@pydantic.dataclasses.dataclass(config={"extra": "forbid"})
+class Scan:
+    content: Annotated[bytes, MaxLen(4)]
+    day: SkipValidation[date]
+    ticket: Ticket
+
+    def __post_init__(self):
+        assert self.content.startswith(b"%")
+
+
+@pydantic.dataclasses.dataclass
+class Reminder:
+    email: Lower
+    day: SkipValidation[date]
+
+
 class Point(msgspec.Struct):
     x: int
 
@@ -162,6 +184,10 @@ def test_secret_is_never_stored_as_asterisks():
         (Upload(b"\xff\x00"), Upload),
         ([Upload(b"text")], list[Upload]),
         (Ticket(), Ticket),
+        (Payment(5), Payment),
+        ((1, Upload(b"\xff")), tuple[PositiveInt, Upload]),
+        (Scan(b"%PDF", DAY, Ticket()), Scan),
+        (Reminder("ada", DAY), Reminder),
         (Route(Point(1)), Route),
         (Level.HIGH, Level),
         (DAY, SkipValidation[date]),
@@ -173,10 +199,10 @@ def test_value_that_pydantic_would_not_restore_arrives_equal(send, value, annota
 
 
 @pytest.mark.parametrize("send", [as_result, as_step])
-def test_result_with_a_constraint_keeps_a_field_outside_its_constructor(send):
-    payment = Payment(5)
+def test_result_with_a_validator_keeps_a_field_outside_its_constructor(send):
+    receipt = Receipt("ada")
 
-    assert send(payment, Payment) == payment
+    assert send(receipt, Receipt) == receipt
 
 
 @pytest.mark.filterwarnings("ignore:.*cannot decode")
@@ -185,13 +211,31 @@ def test_iterable_of_models_never_arrives_as_an_iterator():
     assert as_step([Dog()], Iterable[Dog]) is REFUSED
 
 
-def test_step_runs_although_pydantic_cannot_compile_the_pattern_of_its_result():
-    assert as_step("ada", Annotated[str, Field(pattern="^(?!admin)")]) == "ada"
+@pytest.mark.parametrize("send", [as_argument, by_name, as_step, as_signal])
+def test_pattern_with_a_look_ahead_applies(send):
+    name = Annotated[str, Field(pattern="^(?!admin)")]
+
+    assert (send("ada", name), send("admin", name)) == ("ada", REFUSED)
 
 
+@pytest.mark.parametrize("send", [by_name, as_signal])
 @pytest.mark.parametrize(
-    "annotation", [Packed, Payment, tuple[PositiveInt, Annotated[int, msgspec.Meta(gt=0)]], tuple[PositiveInt, Upload]]
+    ("annotation", "fields", "limited"), [(Upload, {"content": "/w=="}, "pages"), (Payment, {}, "cents")]
 )
+def test_constraint_applies_beside_a_field_that_pydantic_would_not_restore(send, annotation, fields, limited):
+    assert getattr(send(fields | {limited: 5}, annotation), limited) == 5
+    assert send(fields | {limited: -5}, annotation) is REFUSED
+
+
+@pytest.mark.parametrize("annotation", [Payment, Reminder, Scan, tuple[PositiveInt, Upload]])
+def test_worker_starts_with_a_field_that_pydantic_would_not_restore(annotation):
+    run = taking(annotation)
+    run.prepare()
+
+    assert run.codec.problems == []
+
+
+@pytest.mark.parametrize("annotation", [Packed, Receipt, tuple[PositiveInt, Annotated[int, msgspec.Meta(gt=0)]]])
 def test_constraint_that_nothing_would_check_is_refused(annotation):
     waiting = task(name="wait")(lambda: Steps().wait_for("it", annotation))
 
@@ -247,6 +291,14 @@ def test_job_by_name_reads_its_key_beside_the_validator_of_another_field(annotat
     run.prepare()
 
     assert list(describe_task(run).key.paths) == paths
+
+
+@pytest.mark.parametrize(("annotation", "part"), [(Level, b'"enum":[1]'), (Route, b'"x"'), (Payment, b'"id"')])
+def test_schema_describes_the_stored_form_of_a_value_that_pydantic_would_not_restore(annotation, part):
+    run = taking(annotation)
+    run.prepare()
+
+    assert part in run.codec.schema
 
 
 def test_forms_get_the_limits_and_the_models():

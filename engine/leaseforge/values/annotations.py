@@ -4,7 +4,7 @@ import inspect
 from collections.abc import Collection, Hashable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import is_dataclass
-from functools import cached_property, partial
+from functools import cached_property
 from types import NoneType, UnionType
 from typing import (
     Annotated,
@@ -12,9 +12,6 @@ from typing import (
     Final,
     Never,
     NoExtraItems,
-    NotRequired,
-    Required,
-    TypeVar,
     Union,
     get_args,
     get_origin,
@@ -25,13 +22,13 @@ import msgspec
 
 from leaseforge.values.payloads import BINARY_TYPES, is_root_model, to_decodable
 from leaseforge.values.pydantic_types import PydanticType, has_pydantic_rules, is_model
+from leaseforge.values.unions import fill_variables, list_members
 
 Path = Sequence[str | int | None]
 """The names and indexes that lead to a part of a value. None stands for a key of a dictionary."""
 MISSING: Final[Any] = inspect.Parameter.empty
 """No annotation. The items of a bare `dict` or `list` have none either."""
 _ITEMS = object()
-_WRAPPERS = (Annotated, Final, Required, NotRequired)
 
 
 class Annotation:
@@ -71,12 +68,12 @@ class Annotation:
     @cached_property
     def records(self) -> list[type]:
         """The classes with fields that the whole value may have."""
-        return _find_records(_members(self._root, opens_root_models=False))
+        return _find_records(list_members(self._root))
 
     @cached_property
     def open_generics(self) -> list[type]:
         """Those of `records` whose type arguments it leaves open, as in `Page`, `Page[T]` or `Page[Any]`."""
-        members = filter(_has_open_arguments, _members(self._root, opens_root_models=False))
+        members = filter(_has_open_arguments, list_members(self._root))
         return [without_type_arguments(cls) for cls in _find_records(list(members))]
 
     def records_at(self, path: Path) -> list[type]:
@@ -170,7 +167,7 @@ def without_sentinels(annotation: Any) -> Any:
     if origin is Annotated and (inner := without_sentinels(arguments[0])) is not arguments[0]:
         return Annotated[inner, *arguments[1:]]
     if hasattr(annotation, "__value__") and any(isinstance(each, sentinel) for each in _members(annotation)):
-        return without_sentinels(_fill_variables(annotation.__value__, annotation))
+        return without_sentinels(fill_variables(annotation.__value__, annotation))
     return annotation
 
 
@@ -188,22 +185,14 @@ def _identity(annotation: Any) -> Hashable:
     return (annotation,)
 
 
-def _members(annotation: Any, *, opens_root_models: bool = True) -> list[Any]:
-    """Returns the types of a union, or the one type, without aliases and wrappers."""
-    origin, members = get_origin(annotation), partial(_members, opens_root_models=opens_root_models)
-    if origin is UnionType:
-        return [member for argument in get_args(annotation) for member in members(argument)]
-    if origin in _WRAPPERS:
-        return members(get_args(annotation)[0])
-    if isinstance(annotation, TypeVar):
-        return members(annotation.__bound__ or MISSING)
-    if hasattr(annotation, "__supertype__"):  # NewType
-        return members(annotation.__supertype__)
-    if hasattr(annotation, "__value__"):  # the statement `type`
-        return members(_fill_variables(annotation.__value__, annotation))
-    if opens_root_models and isinstance(annotation, type) and is_root_model(annotation):
-        return [annotation, *members(_read_fields(annotation)["root"])]
-    return [annotation]
+def _members(annotation: Any) -> list[Any]:
+    """Like `list_members`, also with the types that a root model stands for."""
+    members = []
+    for member in list_members(annotation):
+        members.append(member)
+        if isinstance(member, type) and is_root_model(member):
+            members += _members(_read_fields(member)["root"])
+    return members
 
 
 def _read_parts(annotation: Any) -> dict[object, Any]:
@@ -213,7 +202,7 @@ def _read_parts(annotation: Any) -> dict[object, Any]:
         return {}
     with suppress(NameError, TypeError):  # Pydantic resolves names that this module cannot
         if fields := _read_fields(cls):
-            return {name: _fill_variables(field, annotation) for name, field in fields.items()}
+            return {name: fill_variables(field, annotation) for name, field in fields.items()}
     if issubclass(cls, Mapping):
         return {None: arguments[0], _ITEMS: arguments[-1]} if arguments else {None: MISSING, _ITEMS: MISSING}
     if cls is tuple and arguments and arguments[-1] is not ...:
@@ -233,12 +222,3 @@ def _read_fields(cls: Any) -> dict[object, Any]:
     if is_dataclass(cls) or hasattr(cls, "__attrs_attrs__") or hasattr(cls, "__required_keys__"):
         return dict(get_type_hints(cls).items())
     return {}
-
-
-def _fill_variables(annotation: Any, generic: Any) -> Any:
-    """Replaces the type variables in a part of `generic`, as T with int for `Page[int]`."""
-    known = dict(zip(getattr(get_origin(generic), "__parameters__", ()), get_args(generic), strict=False))
-    if isinstance(annotation, TypeVar):
-        return known.get(annotation, annotation)
-    variables = getattr(annotation, "__parameters__", ()) if known and get_origin(annotation) else ()
-    return annotation[tuple(known.get(each, each) for each in variables)] if variables else annotation

@@ -8,12 +8,14 @@ from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from types import GenericAlias, UnionType
-from typing import Annotated, Any, ClassVar, Literal, TypeAliasType, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, ClassVar, Literal, TypeAliasType, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
 import msgspec.inspect
 lazy import pydantic
 lazy import pydantic_core
+
+from leaseforge.values.unions import list_members
 
 _PACKAGES = frozenset({"pydantic", "pydantic_core", "annotated_types"})
 _CONVERTING_SCHEMAS = ("function-", "json", "url", "multi-host-url")
@@ -116,19 +118,9 @@ def _create_adapter(annotation: Any, regex_engine: Literal["rust-regex", "python
 
 
 def _has_class_beside_dict(union: Any) -> bool:
-    classes = [each for each in _list_members(union) if isinstance(each, type)]
+    classes = [cls for each in list_members(union) if isinstance(cls := get_origin(each) or each, type)]
     has_class = any(is_model(cls) or is_dataclass(cls) for cls in classes)
     return has_class and any(issubclass(cls, Mapping) for cls in classes)
-
-
-def _list_members(annotation: Any) -> list[Any]:
-    """Returns the members of a union, without their type arguments."""
-    origin, arguments = get_origin(annotation) or annotation, get_args(annotation)
-    if origin is UnionType:
-        return [member for argument in arguments for member in _list_members(argument)]
-    if origin is Annotated:
-        return _list_members(arguments[0])
-    return _list_members(origin.__value__) if isinstance(origin, TypeAliasType) else [origin]
 
 
 def _find_loss(annotation: Any) -> str:

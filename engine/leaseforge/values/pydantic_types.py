@@ -7,7 +7,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
-from types import GenericAlias, UnionType
+from types import GenericAlias
 from typing import Any, ClassVar, Literal, TypeAliasType, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
@@ -87,7 +87,7 @@ def create_pydantic_type(annotation: Any) -> PydanticType:
             raise TypeError("a function or a class is not JSON")
         if part is Iterable or part is Generator:
             raise TypeError("the value could be read only once")
-        if get_origin(part) is UnionType and _has_class_beside_dict(part):
+        if get_origin(part) and _has_class_beside_dict(list_members(part)):
             raise TypeError("a dictionary would arrive as a class of its union, without its other keys")
     try:
         try:
@@ -117,8 +117,15 @@ def _create_adapter(annotation: Any, regex_engine: Literal["rust-regex", "python
     return adapter
 
 
-def _has_class_beside_dict(union: Any) -> bool:
-    classes = [cls for each in list_members(union) if isinstance(cls := get_origin(each) or each, type)]
+def _has_class_beside_dict(members: list[Any]) -> bool:
+    """Looks at the members of a union, and at the items of its lists, as in `list[Model] | list[dict]`."""
+    arguments = [argument for each in members if get_origin(each) is list for argument in get_args(each)]
+    items = [item for argument in arguments for item in list_members(argument)]
+    return _mixes_class_and_dict(members) or _mixes_class_and_dict(items)
+
+
+def _mixes_class_and_dict(types: list[Any]) -> bool:
+    classes = [cls for each in types if isinstance(cls := get_origin(each) or each, type)]
     has_class = any(is_model(cls) or is_dataclass(cls) for cls in classes)
     return has_class and any(issubclass(cls, Mapping) for cls in classes)
 

@@ -405,6 +405,7 @@ class StrictDelivery(BaseModel):
 
 
 EVENT = {"name": "Ada", "amount": 7}
+type OrDict[T] = T | dict
 type Party = Annotated[Customer | Changes, Field(union_mode="smart")]
 
 
@@ -419,7 +420,13 @@ def test_dictionary_that_would_lose_keys_to_a_model_of_its_union_is_refused():
 @pytest.mark.parametrize("send", [as_argument, by_name, as_result, as_step])
 @pytest.mark.parametrize(
     ("value", "annotation"),
-    [(EVENT, Changes | dict), ([EVENT], list[Changes | dict[str, Any]]), (EVENT, Party | Mapping[str, Any] | None)],
+    [
+        (EVENT, Changes | dict),
+        ([EVENT], list[Changes | dict[str, Any]]),
+        (EVENT, Party | Mapping[str, Any] | None),
+        (EVENT, OrDict[Changes]),
+        ([EVENT], list[Changes] | list[dict]),
+    ],
 )
 def test_dictionary_beside_a_model_in_a_union_keeps_its_keys(send, value, annotation):
     assert send(value, annotation) == value

@@ -13,7 +13,8 @@ from leaseforge.model.job_request import NewJob
 from leaseforge.model.validation import check_job
 from leaseforge.values.payloads import to_plain_date
 
-_DEFAULTS = {each.name: each.default for each in fields(NewJob) if each.name not in ("task", "inherits", "receipt")}
+_NOT_STORED = ("task", "inherits", "receipt", "holds_receipt")
+_DEFAULTS = {each.name: each.default for each in fields(NewJob) if each.name not in _NOT_STORED}
 _read_fields = attrgetter(*_DEFAULTS)
 _encode = msgspec.msgpack.Encoder(enc_hook=to_plain_date).encode
 

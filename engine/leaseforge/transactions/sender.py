@@ -13,7 +13,13 @@ from typing import Any, NamedTuple
 import msgspec
 
 from leaseforge.core.transitions.actions import journal_setting
-from leaseforge.core.transitions.enqueue.calls import Stored, confirm_durability, enqueue_with_times, read_receipts
+from leaseforge.core.transitions.enqueue.calls import (
+    Stored,
+    confirm_durability,
+    enqueue_with_times,
+    read_receipts,
+    release_receipts,
+)
 from leaseforge.model.errors import BadInput, LeaseforgeError, StoreAccessDenied, StoreUnavailable
 from leaseforge.model.job_request import Durability, NewJob
 from leaseforge.model.limits import MAX_BULK
@@ -65,7 +71,8 @@ class Sender:
     Use one sender for one commit, or for one pass of a relay. In an outage, only a relay tries each server.
 
     A durable job is first stored without a wait, so that it delays no other job. Its row stays until its own commit
-    or a relay has seen a replica or the journal confirm it.
+    or a relay has seen a replica or the journal confirm it. That can take longer than Redis keeps the completed job,
+    so its receipt is held until then.
     """
 
     def __init__(self, table: Table, target: Target, *, is_relay: bool = False) -> None:
@@ -241,9 +248,8 @@ class Sender:
                 continue
             try:
                 if durability not in self._unconfirmed:
-                    self._target.run(confirm_durability(jobs, journal_timeout_s))
-            except BadInput as error:  # the journal is off, so the rows would stay for good
-                _log.error("%d committed job(s) are stored only in Redis: %s", len(jobs), error)
+                    self._wait_for_copy(jobs, journal_timeout_s)
+                    self._target.run(release_receipts(jobs))
             except LeaseforgeError as error:
                 self._unconfirmed[durability] = str(error).partition(". ")[0]  # without the advice to enqueue again
             receipts = [job.receipt for job in jobs]
@@ -253,6 +259,12 @@ class Sender:
             self._table.delete(receipts)
             for receipt in receipts:
                 del self._causes[receipt]
+
+    def _wait_for_copy(self, jobs: Sequence[NewJob], journal_timeout_s: float) -> None:
+        try:
+            self._target.run(confirm_durability(jobs, journal_timeout_s))
+        except BadInput as error:  # the journal is off, so the rows would stay for good
+            _log.error("%d committed job(s) are stored only in Redis: %s", len(jobs), error)
 
     def _keep(self, row_id: int, receipt: str, line: int | None, cause: object) -> None:
         self._causes[receipt] = cause
@@ -269,7 +281,7 @@ def _is_due(created_at: int, now: float) -> bool:
 
 
 def _without_wait(job: NewJob) -> NewJob:
-    return replace(job, durability=Durability.LOCAL) if job.durability in _DURABLE else job
+    return replace(job, durability=Durability.LOCAL, holds_receipt=True) if job.durability in _DURABLE else job
 
 
 @contextmanager

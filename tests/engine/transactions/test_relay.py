@@ -208,6 +208,23 @@ def test_row_of_a_durable_job_does_not_outlast_the_journal(engine, target, leave
     assert "1 committed job(s) are stored only in Redis" in caplog.text
 
 
+@pytest.mark.usefixtures("waits")
+def test_receipt_of_a_durable_job_expires_only_after_its_row(engine, target, leave, client, redis_url):
+    def list_expiring():
+        with Redis.from_url(redis_url) as redis:
+            return [redis.pttl(key) > 0 for job in jobs for key in redis.keys(f"*{job.receipt}")]
+
+    durable = note.using(durability="journal", idempotency_key="once")
+    jobs = leave(durable.job(1), durable.job(2))  # the second is refused
+
+    assert relay(engine, target)
+    assert list_expiring() == [False, True]
+
+    client.run(disable_journal())
+    assert relay(engine, target) is None
+    assert list_expiring() == [True, True]
+
+
 def test_missing_replica_holds_back_no_other_job(engine, target, leave, client, monkeypatch):
     def refuse(*_):
         waits.append(stored(client))

@@ -238,6 +238,8 @@ def _extra(job: NewJob) -> bytes:
         extra |= idempotency_fields(job)
     if job.receipt:
         extra["receipt"] = job.receipt
+        if job.holds_receipt:
+            extra["holds_receipt"] = True
     if job.shared_id:
         reservation = extra["idem"] if job.unique_key is None else f"unique-{key_digest(None, job.unique_key)}"
         extra.update(reservation=reservation, shared_id=job.shared_id)
@@ -349,10 +351,19 @@ def confirm_durability(jobs: Sequence[NewJob], journal_timeout_s: float) -> Plan
     """Repeats jobs that have receipts, and waits as their durability asks. Raises as `enqueue_jobs` does."""
     if journaled := {job.queue for job in jobs if job.durability is Durability.JOURNAL}:
         yield from check_journal_is_on()
-    for queue, positions in _chunks(jobs, skip=()):
-        yield from store_jobs(queue, [jobs[position] for position in positions])
+    yield from _repeat_jobs([replace(job, holds_receipt=True) for job in jobs])
     if journaled:
         yield from wait_for_postgres(journaled, timeout_s=journal_timeout_s)
+
+
+def release_receipts(jobs: Sequence[NewJob]) -> Plan[None]:
+    """Lets the held receipts of these jobs expire in ten minutes."""
+    yield from _repeat_jobs([replace(job, durability=Durability.LOCAL, holds_receipt=False) for job in jobs])
+
+
+def _repeat_jobs(jobs: Sequence[NewJob]) -> Plan[None]:
+    for queue, positions in _chunks(jobs, skip=()):
+        yield from store_jobs(queue, [jobs[position] for position in positions])
 
 
 def read_receipts(jobs: Sequence[NewJob]) -> Plan[dict[str, Stored]]:

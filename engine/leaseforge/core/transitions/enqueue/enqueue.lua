@@ -5,6 +5,7 @@
 -- The answer then names the first job. An idempotency key that was used for another request is refused. A deleted job
 -- with the same id is erased. For a job with `last_op`, see enqueue/lib/id_reuse.lua.
 -- A job with a `receipt` that was seen in the last ten minutes changes nothing, and gets the first answer again.
+-- With `holds_receipt`, a new receipt has no expiry. A repeat without that field starts its ten minutes.
 --
 -- Without allow-oom: Redis refuses the whole call when its memory is full. A full journal refuses it too.
 --
@@ -144,8 +145,13 @@ local KEEP_RECEIPT_MS = '600000'
 
 -- A repeat renews its receipt. So the receipt lasts while a relay cannot delete the job's row.
 local function keep_receipts(receipts)
-  for key, answer in pairs(receipts) do
-    redis.call('SET', key, answer, 'PX', KEEP_RECEIPT_MS)
+  for key, receipt in pairs(receipts) do
+    if receipt.is_held then
+      -- Also a repeat must write, or WAIT would not wait for the job.
+      redis.call('SET', key, receipt.answer, 'KEEPTTL')
+    else
+      redis.call('SET', key, receipt.answer, 'PX', KEEP_RECEIPT_MS)
+    end
   end
 end
 
@@ -184,7 +190,8 @@ local function enqueue_or_refuse(K, A, find_refusal)
     end
     if receipt then
       receipts = receipts or {}
-      receipts[receipt] = first_answer or answer .. ' ' .. id
+      local is_held = extra.holds_receipt and answer ~= 'refused'
+      receipts[receipt] = { answer = first_answer or answer .. ' ' .. id, is_held = is_held }
     end
     if answer == 'created' then
       ids[n], seen_in_call[id], created = id, true, created + 1

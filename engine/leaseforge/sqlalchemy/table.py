@@ -4,16 +4,17 @@ import asyncio
 import socket
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
+from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from sqlalchemy import Connection, Dialect, Engine, Pool, PoolProxiedConnection, util
+from sqlalchemy import Connection, Dialect, Engine, Pool, PoolProxiedConnection, SingletonThreadPool, StaticPool, util
 from sqlalchemy.engine.interfaces import IsolationLevel
 from sqlalchemy.engine.mock import MockConnection
 from sqlalchemy.exc import DBAPIError
 
 from leaseforge.transactions.dialects import DIALECTS, POSTGRES
-from leaseforge.transactions.sender import Sender, Target
+from leaseforge.transactions.sender import Relay, Sender, Target
 from leaseforge.transactions.table import READ_COMMITTED, Table, TableState, fetch_rows
 
 _states: WeakKeyDictionary[Dialect, TableState] = WeakKeyDictionary()
@@ -136,6 +137,11 @@ class _RelayLoop(asyncio.SelectorEventLoop):
 def has_table_support(bind: Engine | Connection | MockConnection) -> bool:
     """Returns whether the database can hold the table."""
     return bind.dialect.name in DIALECTS
+
+
+def find_relay(engine: Engine) -> Relay | None:
+    """Returns None for the pools of a database in memory. A second pool would miss it, or close its only connection."""
+    return None if isinstance(engine.pool, StaticPool | SingletonThreadPool) else partial(relay, engine)
 
 
 def relay(engine: Engine, target: Target) -> int | None:

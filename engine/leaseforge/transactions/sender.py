@@ -1,10 +1,12 @@
 """Moves committed rows from the table to Redis."""
 
+import atexit
 import logging
 import threading
 import time
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from contextvars import copy_context
 from dataclasses import dataclass, replace
 from itertools import batched, takewhile
 from operator import attrgetter
@@ -28,7 +30,7 @@ from leaseforge.store.call import GroupByServer
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.transactions.dialects import TABLE_NAME
 from leaseforge.transactions.rows import Row, decode_job, find_line
-from leaseforge.transactions.table import MAX_ROWS, Table
+from leaseforge.transactions.table import MAX_ROWS, Table, TableState
 
 RELAY_EVERY_S = 5
 """A relay also leaves younger rows to the process that wrote them."""
@@ -36,6 +38,8 @@ ADOPT_AFTER_S = 30
 """A row for another address waits this long for the workers of that Redis."""
 _RELAY_JOURNAL_WAIT_S = 3
 """It ends before the next pass is due."""
+_EXIT_WAIT_S = 2.5
+"""At the program's exit, a relay gets this long for further pages, and as long again to finish its last one."""
 _REPORT_EVERY_S = 60
 _DURABLE = (Durability.REPLICATED, Durability.JOURNAL)
 _BEHIND = "it waits for an earlier job of its key"
@@ -130,10 +134,10 @@ class Sender:
             self._answers |= self._target.run(read_receipts(missing))
         return [job for job in durable if job.receipt in ids]
 
-    def relay_if_due(self, relay: Relay, store: SyncStore) -> None:
+    def relay_if_due(self, relay: Relay | None, store: SyncStore) -> None:
         """Call it after a commit, because no worker may know this database. Logs errors.
 
-        If a row is left, it starts `relay` in a thread. That is no daemon, or a short program would never send a row.
+        If a row can be sent, it starts `relay` in a thread. Pass None if no other connection reaches the database.
         """
         state, now = self._table.state, time.monotonic()
         if self._failures or (state.relayed_at is not None and now - state.relayed_at < RELAY_EVERY_S):
@@ -142,11 +146,23 @@ class Sender:
         if state.relay_thread is not None and state.relay_thread.is_alive():
             return
         with _log_relay_error():
-            if (created_at := self._table.read_first_time()) is not None and _is_due(created_at, time.time()):
-                target = Target(str(store.address), store.run, _committed_types)
-                send = _log_relay_error()(relay)
-                state.relay_thread = threading.Thread(target=send, args=[target], name="leaseforge-relay", daemon=False)
-                state.relay_thread.start()
+            if relay is None:
+                Sender(self._table, replace(self._target, types=_committed_types), is_relay=True).relay()
+            elif self._has_rows_to_send():
+                _start_relay(state, relay, Target(str(store.address), store.run, _committed_types))
+
+    def _has_rows_to_send(self) -> bool:
+        """Logs the oldest row if all must stay."""
+        rows = self._read_due(0, time.time())
+        if len(rows) == MAX_ROWS or not all(map(self._is_held, self._decode(rows))):
+            return True
+        if rows:
+            self._report(rows[0])
+        return False
+
+    def _read_due(self, after_id: int, now: float) -> list[Row]:
+        """A row from the future is due too, so that a wrong clock delays no job."""
+        return list(takewhile(lambda row: abs(now - row.created_at) >= RELAY_EVERY_S, self._table.read_page(after_id)))
 
     def relay(self) -> int | None:
         """Sends the rows that are left. Logs the oldest one that stays, and returns its `created_at`."""
@@ -154,11 +170,11 @@ class Sender:
         durable: list[NewJob] = []
         unfinished: list[Row] = []
         while True:
-            rows = list(takewhile(lambda row: _is_due(row.created_at, now), self._table.read_page(after_id)))
+            rows = self._read_due(after_id, now)
             durable += self._send(self._decode(rows))[: MAX_BULK - len(durable)]
             unfinished += [row._replace(job=b"") for row in rows if row.receipt in self._causes]
             self._answers.clear()
-            if len(rows) < MAX_ROWS:
+            if len(rows) < MAX_ROWS or self._table.state.is_exiting:
                 break
             after_id = rows[-1].id
         self._confirm(durable, _RELAY_JOURNAL_WAIT_S)
@@ -171,7 +187,7 @@ class Sender:
         state, now = self._table.state, time.monotonic()
         if state.reported_at is None or now - state.reported_at >= _REPORT_EVERY_S:
             state.reported_at = now
-            age_s, cause = time.time() - row.created_at, self._causes[row.receipt]
+            age_s, cause = time.time() - row.created_at, self._causes.get(row.receipt, _BEHIND)
             _log.error("row %d of the table %s has waited for %d s: %s", row.id, TABLE_NAME, age_s, cause)
 
     def _decode(self, rows: Iterable[Row]) -> list[_Entry]:
@@ -275,9 +291,24 @@ class Sender:
         return entry.id > self._held_from.get(entry.line, entry.id)
 
 
-def _is_due(created_at: int, now: float) -> bool:
-    """A row from the future is due too, so that a wrong clock delays no job."""
-    return abs(now - created_at) >= RELAY_EVERY_S
+def _start_relay(state: TableState, relay: Relay, target: Target) -> None:
+    """The exit waits for the thread, or a short program would never send a row. A frozen server must not block it."""
+
+    def send() -> None:
+        with _log_relay_error():
+            relay(target)
+        atexit.unregister(wait)
+
+    def wait() -> None:
+        if thread.is_alive():
+            thread.join(_EXIT_WAIT_S)
+            state.is_exiting = True
+            thread.join(_EXIT_WAIT_S)
+
+    # A program may choose its database or its credentials by a context variable.
+    thread = state.relay_thread = threading.Thread(None, send, "leaseforge-relay", daemon=True, context=copy_context())
+    atexit.register(wait)
+    thread.start()
 
 
 def _without_wait(job: NewJob) -> NewJob:

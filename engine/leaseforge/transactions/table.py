@@ -56,6 +56,8 @@ class TableState:
     relayed_at: float | None = None
     relay_thread: threading.Thread | None = None
     """The last one that a commit has started."""
+    is_exiting: bool = False
+    """The program waits for that thread to finish its page."""
     reported_at: float | None = None
     """When a relay has last logged a row that stays."""
     logged_codes: set[object] = field(default_factory=set)
@@ -220,11 +222,6 @@ class Table(ABC):
     def read_page(self, after_id: int) -> list[Row]:
         """Returns up to MAX_ROWS rows."""
         return self._read(f"id > {after_id:d}")
-
-    def read_first_time(self) -> int | None:
-        """Returns `created_at` of the first row, or None without rows."""
-        rows = self._select("created_at", "id > 0 ORDER BY id LIMIT 1")
-        return rows[0][0] if rows else None
 
     def delete(self, receipts: Collection[str]) -> None:
         """Deletes the rows that still exist."""

@@ -3,12 +3,16 @@
 import asyncio
 import json
 import re
+import sqlite3
 import threading
 import time
+from contextlib import closing
+from contextvars import ContextVar
+from types import SimpleNamespace
 
 import pytest
 from redis import Redis
-from sqlalchemy import create_engine
+from sqlalchemy import StaticPool, create_engine
 from sqlalchemy.orm import Session
 from structlog.testing import capture_logs
 
@@ -256,13 +260,78 @@ def test_commit_does_not_wait_for_the_relay_that_it_starts(engine, leave, client
     leave(note.using(queue="slow").job(1))
 
     with redirect_to(redis_url):
-        with Session(engine) as session, session.begin():
-            enqueue_on_commit(session, note.job(2))
+        commit(engine, note.job(2))
         assert stored(client) == [2]
         has_returned.set()
         PoolTable(engine).state.relay_thread.join()
 
     assert stored(client) == [1, 2]
+
+
+def commit(engine, job):
+    with Session(engine) as session, session.begin():
+        enqueue_on_commit(session, job)
+
+
+def test_exit_stops_waiting_for_a_relay_and_lets_it_finish_only_its_page(engine, leave, client, redis_url, monkeypatch):
+    def enqueue(jobs, answers):
+        if jobs[0].queue == "frozen":
+            assert has_exited.wait(10)
+        return enqueue_with_times(jobs, answers)
+
+    has_exited, exit_hooks = threading.Event(), []
+    monkeypatch.setattr(sender, "enqueue_with_times", enqueue)
+    monkeypatch.setattr(sender, "_EXIT_WAIT_S", 0)
+    monkeypatch.setattr(sender, "atexit", SimpleNamespace(register=exit_hooks.append, unregister=exit_hooks.remove))
+    for module in ("sender", "table"):
+        monkeypatch.setattr(f"leaseforge.transactions.{module}.MAX_ROWS", 1)
+    leave(note.using(queue="frozen").job(1), note.job(2))
+
+    with redirect_to(redis_url):
+        commit(engine, note.job(3))
+        thread = PoolTable(engine).state.relay_thread
+        exit_hooks[0]()
+        has_exited.set()
+        thread.join()
+
+    assert (thread.daemon, exit_hooks, stored(client)) == (True, [], [1, 3])
+
+
+def test_commit_starts_no_relay_for_rows_that_it_cannot_send(engine, leave, redis_url, caplog):
+    leave(ordered.job(1), damage=b"\xc1")
+    leave(ordered.job(2))
+
+    with redirect_to(redis_url):
+        commit(engine, note.job(3))
+
+    assert PoolTable(engine).state.relay_thread is None
+    assert "its job is unreadable" in caplog.text
+
+
+def test_relay_of_a_commit_has_its_context_variables(engine, leave, client, redis_url):
+    path = ContextVar("path")
+    chosen = create_engine(engine.url, creator=lambda: sqlite3.connect(path.get()))
+    leave(note.job(1))
+
+    with redirect_to(redis_url), path.set(engine.url.database):
+        commit(chosen, note.job(2))
+        PoolTable(chosen).state.relay_thread.join()
+    chosen.dispose()
+
+    assert stored(client) == [1, 2]
+
+
+def test_commit_sends_the_left_rows_of_a_database_in_memory(target, client, redis_url, monkeypatch):
+    monkeypatch.setattr(sender, "RELAY_EVERY_S", 0)
+    prepare_job(left := note.job(1))
+
+    with closing(sqlite3.connect(":memory:")) as only, redirect_to(redis_url):
+        engine = create_engine("sqlite://", poolclass=StaticPool, creator=lambda: only)
+        with engine.begin() as connection:
+            ConnectionTable(connection).write(encode_rows([left], target.address))
+        commit(engine, note.job(2))
+
+        assert (stored(client), PoolTable(engine).read_page(0)) == ([1, 2], [])
 
 
 def test_commit_does_not_overtake_a_long_backlog_of_its_key(engine, target, leave, redis_url):

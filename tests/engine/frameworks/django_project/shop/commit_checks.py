@@ -299,7 +299,7 @@ class WithCommits(Cases, TransactionTestCase):
             if thread := DjangoTable(connection).state.relay_thread:
                 thread.join()
 
-        self.enterContext(mock.patch("leaseforge.django.transactions.relay", relay))
+        self.enterContext(mock.patch("leaseforge.django.transactions.find_relay", return_value=relay))
         with mock.patch("leaseforge.transactions.sender.RELAY_EVERY_S", 0), transaction.atomic():
             ordered.enqueue(2)
             transaction.on_commit(transaction.atomic(partial(self.note.enqueue, 3)))

@@ -2,6 +2,7 @@
 
 import atexit
 import logging
+import os
 import threading
 import time
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
@@ -40,6 +41,8 @@ _RELAY_JOURNAL_WAIT_S = 3
 """It ends before the next pass is due."""
 _EXIT_WAIT_S = 2.5
 """At the program's exit, a relay gets this long for further pages, and as long again to finish its last one."""
+_FORK_WAIT_S = 5
+_THREAD_NAME = "leaseforge-relay"
 _REPORT_EVERY_S = 60
 _DURABLE = (Durability.REPLICATED, Durability.JOURNAL)
 _BEHIND = "it waits for an earlier job of its key"
@@ -306,9 +309,19 @@ def _start_relay(state: TableState, relay: Relay, target: Target) -> None:
             thread.join(_EXIT_WAIT_S)
 
     # A program may choose its database or its credentials by a context variable.
-    thread = state.relay_thread = threading.Thread(None, send, "leaseforge-relay", daemon=True, context=copy_context())
+    thread = state.relay_thread = threading.Thread(None, send, _THREAD_NAME, daemon=True, context=copy_context())
     atexit.register(wait)
     thread.start()
+
+
+def _wait_before_fork() -> None:
+    """The child would inherit the locks that a relay holds in SQLite, and hang at its first connection."""
+    for thread in threading.enumerate():
+        if thread.name == _THREAD_NAME and thread.is_alive() and thread is not threading.current_thread():
+            thread.join(_FORK_WAIT_S)
+
+
+os.register_at_fork(before=_wait_before_fork)
 
 
 def _without_wait(job: NewJob) -> NewJob:

@@ -3,14 +3,13 @@
 from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import closing, nullcontext
-from functools import partial
 from typing import Any
 
 from django.db import connections
 
 from leaseforge.django.aliases import declared_databases
-from leaseforge.transactions.dialects import DIALECTS, POSTGRES
-from leaseforge.transactions.sender import Relay, Sender, Target
+from leaseforge.transactions.dialects import DIALECTS, POSTGRES, SQLITE
+from leaseforge.transactions.sender import Sender, Target
 from leaseforge.transactions.table import READ_COMMITTED, Table, TableRefused, TableState, fetch_rows
 
 _states: defaultdict[object, TableState] = defaultdict(TableState)
@@ -92,31 +91,14 @@ def create_table(using: str, **_: Any) -> None:
             table.log_refusal(error)
 
 
-def find_relay(connection: Any) -> Relay | None:
-    """Returns a relay for the database that this connection has now, such as a tenant's. None if that is in memory."""
-    if _is_in_memory(connection):
-        return None
-    return partial(_relay_in_copy, type(connection), dict(connection.settings_dict), connection.alias)
-
-
-def _relay_in_copy(backend: Any, settings: dict[str, Any], alias: str, target: Target) -> int | None:
-    connections[alias] = backend(settings, alias)
-    with closing(connections[alias]):  # the settings may lack this alias
-        return relay(alias, target)
-
-
-def _is_in_memory(connection: Any) -> bool:
-    return bool(connection.vendor == "sqlite" and connection.is_in_memory_db())
-
-
 def relay(alias: str, target: Target) -> int | None:
     """A `Relay` for one database. It closes all connections of its thread, because signals can open further ones."""
     connection: Any = connections[alias]
     table = find_table(connection)
     # A database in memory belongs to a test. Django never closes a connection to it.
-    if table is None or _is_in_memory(connection):
+    if table is None or (table.dialect is SQLITE and connection.is_in_memory_db()):
         return None
     try:
-        return Sender(table, target, is_relay=True).relay()
+        return Sender(table, target, is_worker=True).relay()
     finally:
         connections.close_all()

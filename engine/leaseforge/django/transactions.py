@@ -20,7 +20,7 @@ from leaseforge.client.plans import job_ref
 from leaseforge.core.transitions.enqueue.calls import Stored
 from leaseforge.django.aliases import default_options, list_databases
 from leaseforge.django.connections import find_open_transactions, has_database
-from leaseforge.django.table import find_relay, find_table
+from leaseforge.django.table import find_table
 from leaseforge.model.errors import LeaseforgeError
 from leaseforge.model.job_request import NewJob
 from leaseforge.model.limits import MAX_BULK
@@ -121,8 +121,8 @@ class Transaction:
 
     def relay_if_due(self) -> None:
         """Call it after the last hook. Otherwise the jobs of a long transaction would overtake its hooks."""
-        for store, sender in self._senders.items():
-            sender.relay_if_due(find_relay(self.connection), store)
+        for sender in self._senders.values():
+            sender.relay_if_due()
 
     def _was_rolled_back(self) -> bool:
         """After a caught error, Postgres rolls back in silence, and Django runs the hooks. No row shows that here."""

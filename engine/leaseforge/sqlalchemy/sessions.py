@@ -19,7 +19,7 @@ from leaseforge.core.transitions.enqueue.inheritance import inherit_options
 from leaseforge.guards.open_writes import note_write
 from leaseforge.model.errors import LeaseforgeError
 from leaseforge.model.job_request import NewJob
-from leaseforge.sqlalchemy.table import ConnectionTable, IdleConnectionTable, PoolTable, find_relay, has_table_support
+from leaseforge.sqlalchemy.table import ConnectionTable, IdleConnectionTable, PoolTable, has_table_support
 from leaseforge.transactions.dialects import FAILED_TRANSACTION, TABLE_NAME
 from leaseforge.transactions.pending_jobs import log_dropped, prepare_job
 from leaseforge.transactions.rows import encode_rows
@@ -230,7 +230,7 @@ def _send_rows(connection: Connection, target: Target, jobs: Sequence[NewJob[Any
     is_idle = not (connection.closed or connection.invalidated or connection.in_transaction())
     sender = Sender(IdleConnectionTable(connection) if is_idle else PoolTable(connection.engine), target)
     answers = sender.send_commit(jobs, has_all_rows=True)
-    sender.relay_if_due(find_relay(connection.engine), default.redis_client().store)
+    sender.relay_if_due()
     for job in jobs:
         if job.receipt not in answers:
             log_dropped(job)

@@ -1,20 +1,18 @@
 """The table in a database of SQLAlchemy. With an asyncio driver, all calls must run in SQLAlchemy's greenlet."""
 
 import asyncio
-import socket
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
-from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from sqlalchemy import Connection, Dialect, Engine, Pool, PoolProxiedConnection, SingletonThreadPool, StaticPool, util
+from sqlalchemy import Connection, Dialect, Engine, Pool, PoolProxiedConnection, util
 from sqlalchemy.engine.interfaces import IsolationLevel
 from sqlalchemy.engine.mock import MockConnection
 from sqlalchemy.exc import DBAPIError
 
 from leaseforge.transactions.dialects import DIALECTS, POSTGRES
-from leaseforge.transactions.sender import Relay, Sender, Target
+from leaseforge.transactions.sender import Sender, Target
 from leaseforge.transactions.table import READ_COMMITTED, Table, TableState, fetch_rows
 
 _states: WeakKeyDictionary[Dialect, TableState] = WeakKeyDictionary()
@@ -127,21 +125,9 @@ class PoolTable(_EngineTable):
         return rows
 
 
-class _RelayLoop(asyncio.SelectorEventLoop):
-    """Resolves names in its own thread. A relay may run during the program's exit, when executors refuse work."""
-
-    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
-        return socket.getaddrinfo(host, port, **options)
-
-
 def has_table_support(bind: Engine | Connection | MockConnection) -> bool:
     """Returns whether the database can hold the table."""
     return bind.dialect.name in DIALECTS
-
-
-def find_relay(engine: Engine) -> Relay | None:
-    """Returns None for the pools of a database in memory. A second pool would miss it, or close its only connection."""
-    return None if isinstance(engine.pool, StaticPool | SingletonThreadPool) else partial(relay, engine)
 
 
 def relay(engine: Engine, target: Target) -> int | None:
@@ -149,9 +135,9 @@ def relay(engine: Engine, target: Target) -> int | None:
 
     def send() -> int | None:
         with _open_own_pool(engine) as pool:
-            return Sender(PoolTable(engine, pool), target, is_relay=True).relay()
+            return Sender(PoolTable(engine, pool), target, is_worker=True).relay()
 
-    return asyncio.run(util.greenlet_spawn(send), loop_factory=_RelayLoop) if engine.dialect.is_async else send()
+    return asyncio.run(util.greenlet_spawn(send)) if engine.dialect.is_async else send()
 
 
 @contextmanager

@@ -1,13 +1,8 @@
 """Moves committed rows from the table to Redis."""
 
-import atexit
 import logging
-import os
-import threading
 import time
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from contextlib import contextmanager
-from contextvars import copy_context
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import batched, takewhile
 from operator import attrgetter
@@ -28,10 +23,9 @@ from leaseforge.model.job_request import Durability, NewJob
 from leaseforge.model.limits import MAX_BULK
 from leaseforge.model.states import ResultCode
 from leaseforge.store.call import GroupByServer
-from leaseforge.store.sync_store import SyncStore
 from leaseforge.transactions.dialects import TABLE_NAME
 from leaseforge.transactions.rows import Row, decode_job, find_line
-from leaseforge.transactions.table import MAX_ROWS, Table, TableState
+from leaseforge.transactions.table import MAX_ROWS, Table
 
 RELAY_EVERY_S = 5
 """A relay also leaves younger rows to the process that wrote them."""
@@ -39,10 +33,8 @@ ADOPT_AFTER_S = 30
 """A row for another address waits this long for the workers of that Redis."""
 _RELAY_JOURNAL_WAIT_S = 3
 """It ends before the next pass is due."""
-_EXIT_WAIT_S = 2.5
-"""At the program's exit, a relay gets this long for further pages, and as long again to finish its last one."""
-_FORK_WAIT_S = 5
-_THREAD_NAME = "leaseforge-relay"
+_PAUSE_AFTER_OUTAGE_S = 60
+"""Each try of a frozen server delays a commit by one timeout."""
 _REPORT_EVERY_S = 60
 _DURABLE = (Durability.REPLICATED, Durability.JOURNAL)
 _BEHIND = "it waits for an earlier job of its key"
@@ -75,16 +67,16 @@ type Relay = Callable[[Target], int | None]
 class Sender:
     """Sends rows in the order of their ids. A row that stays holds back only the later rows of its line.
 
-    Use one sender for one commit, or for one pass of a relay. In an outage, only a relay tries each server.
+    Use one sender for one commit, or for one pass of a relay. In an outage, only a worker tries each server.
 
     A durable job is first stored without a wait, so that it delays no other job. Its row stays until its own commit
     or a relay has seen a replica or the journal confirm it. That can take longer than Redis keeps the completed job,
     so its receipt is held until then.
     """
 
-    def __init__(self, table: Table, target: Target, *, is_relay: bool = False) -> None:
-        self._table, self._target, self._is_relay = table, target, is_relay
-        self._types = target.types if is_relay else _committed_types
+    def __init__(self, table: Table, target: Target, *, is_worker: bool = False) -> None:
+        self._table, self._target, self._is_worker = table, target, is_worker
+        self._types = target.types if is_worker else _committed_types
         self._answers: dict[str, Stored] = {}
         self._causes: dict[str, object] = {}
         """For each row that stays, by its receipt: why."""
@@ -96,6 +88,7 @@ class Sender:
         """For each server that does not answer: the error, by one of its queues."""
         self._unconfirmed: dict[Durability, str] = {}
         """For each durability whose wait has failed: why."""
+        self._confirmed: set[Durability] = set()
 
     def send_commit(self, jobs: Sequence[NewJob], *, has_all_rows: bool = False) -> dict[str, Stored | None]:
         """Sends the rows of these jobs after their commit, and logs errors. Returns the answers by receipt.
@@ -137,35 +130,19 @@ class Sender:
             self._answers |= self._target.run(read_receipts(missing))
         return [job for job in durable if job.receipt in ids]
 
-    def relay_if_due(self, relay: Relay | None, store: SyncStore) -> None:
-        """Call it after a commit, because no worker may know this database. Logs errors.
-
-        If a row can be sent, it starts `relay` in a thread. Pass None if no other connection reaches the database.
-        """
+    def relay_if_due(self) -> None:
+        """Call it after a commit, because no worker may know this database. Sends one page, and logs errors."""
         state, now = self._table.state, time.monotonic()
-        if self._failures or (state.relayed_at is not None and now - state.relayed_at < RELAY_EVERY_S):
+        is_due = state.relayed_at is None or now - state.relayed_at >= RELAY_EVERY_S
+        if self._failures or not is_due or now < state.paused_until:
             return
         state.relayed_at = now
-        if state.relay_thread is not None and state.relay_thread.is_alive():
-            return
-        with _log_relay_error():
-            if relay is None:
-                Sender(self._table, replace(self._target, types=_committed_types), is_relay=True).relay()
-            elif self._has_rows_to_send():
-                _start_relay(state, relay, Target(str(store.address), store.run, _committed_types))
-
-    def _has_rows_to_send(self) -> bool:
-        """Logs the oldest row if all must stay."""
-        rows = self._read_due(0, time.time())
-        if len(rows) == MAX_ROWS or not all(map(self._is_held, self._decode(rows))):
-            return True
-        if rows:
-            self._report(rows[0])
-        return False
-
-    def _read_due(self, after_id: int, now: float) -> list[Row]:
-        """A row from the future is due too, so that a wrong clock delays no job."""
-        return list(takewhile(lambda row: abs(now - row.created_at) >= RELAY_EVERY_S, self._table.read_page(after_id)))
+        try:
+            self.relay()
+        except Exception as error:
+            _log.warning("cannot send the jobs that are left in the table %s: %s", TABLE_NAME, error)
+        if self._outages:
+            state.paused_until = time.monotonic() + _PAUSE_AFTER_OUTAGE_S
 
     def relay(self) -> int | None:
         """Sends the rows that are left. Logs the oldest one that stays, and returns its `created_at`."""
@@ -173,14 +150,18 @@ class Sender:
         durable: list[NewJob] = []
         unfinished: list[Row] = []
         while True:
-            rows = self._read_due(after_id, now)
+            # A row from the future is due too, so that a wrong clock delays no job.
+            page = takewhile(lambda row: abs(now - row.created_at) >= RELAY_EVERY_S, self._table.read_page(after_id))
+            rows = list(page)
             durable += self._send(self._decode(rows))[: MAX_BULK - len(durable)]
             unfinished += [row._replace(job=b"") for row in rows if row.receipt in self._causes]
             self._answers.clear()
-            if len(rows) < MAX_ROWS or self._table.state.is_exiting:
+            if len(rows) < MAX_ROWS or not self._is_worker:
                 break
             after_id = rows[-1].id
-        self._confirm(durable, _RELAY_JOURNAL_WAIT_S)
+        # A commit must not wait for the copies of others, unless its own has just shown that they arrive.
+        confirmable = [job for job in durable if self._is_worker or job.durability in self._confirmed]
+        self._confirm(confirmable, _RELAY_JOURNAL_WAIT_S)
         if (oldest := next((row for row in unfinished if row.receipt in self._causes), None)) is None:
             return None
         self._report(oldest)
@@ -190,7 +171,7 @@ class Sender:
         state, now = self._table.state, time.monotonic()
         if state.reported_at is None or now - state.reported_at >= _REPORT_EVERY_S:
             state.reported_at = now
-            age_s, cause = time.time() - row.created_at, self._causes.get(row.receipt, _BEHIND)
+            age_s, cause = time.time() - row.created_at, self._causes[row.receipt]
             _log.error("row %d of the table %s has waited for %d s: %s", row.id, TABLE_NAME, age_s, cause)
 
     def _decode(self, rows: Iterable[Row]) -> list[_Entry]:
@@ -255,7 +236,7 @@ class Sender:
     def _find_outage(self, queue: str) -> StoreUnavailable | None:
         """Returns an earlier error that this queue would meet too, after another timeout."""
         failed = list(self._outages)
-        if failed and self._is_relay:
+        if failed and self._is_worker:
             groups = self._target.run(iter(GroupByServer([queue, *failed])))
             failed = [other for group in groups if queue in group for other in group if other != queue]
         return self._outages[failed[0]] if failed else None
@@ -275,6 +256,7 @@ class Sender:
             if failure := self._unconfirmed.get(durability):
                 self._causes |= dict.fromkeys(receipts, failure)
                 continue
+            self._confirmed.add(durability)
             self._table.delete(receipts)
             for receipt in receipts:
                 del self._causes[receipt]
@@ -294,43 +276,5 @@ class Sender:
         return entry.id > self._held_from.get(entry.line, entry.id)
 
 
-def _start_relay(state: TableState, relay: Relay, target: Target) -> None:
-    """The exit waits for the thread, or a short program would never send a row. A frozen server must not block it."""
-
-    def send() -> None:
-        with _log_relay_error():
-            relay(target)
-        atexit.unregister(wait)
-
-    def wait() -> None:
-        if thread.is_alive():
-            thread.join(_EXIT_WAIT_S)
-            state.is_exiting = True
-            thread.join(_EXIT_WAIT_S)
-
-    # A program may choose its database or its credentials by a context variable.
-    thread = state.relay_thread = threading.Thread(None, send, _THREAD_NAME, daemon=True, context=copy_context())
-    atexit.register(wait)
-    thread.start()
-
-
-def _wait_before_fork() -> None:
-    """The child would inherit the locks that a relay holds in SQLite, and hang at its first connection."""
-    for thread in threading.enumerate():
-        if thread.name == _THREAD_NAME and thread.is_alive() and thread is not threading.current_thread():
-            thread.join(_FORK_WAIT_S)
-
-
-os.register_at_fork(before=_wait_before_fork)
-
-
 def _without_wait(job: NewJob) -> NewJob:
     return replace(job, durability=Durability.LOCAL, holds_receipt=True) if job.durability in _DURABLE else job
-
-
-@contextmanager
-def _log_relay_error() -> Iterator[None]:
-    try:
-        yield
-    except Exception as error:
-        _log.warning("cannot send the jobs that are left in the table %s: %s", TABLE_NAME, error)

@@ -1,7 +1,6 @@
 """The table of pending jobs. A framework only supplies the connection."""
 
 import logging
-import threading
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
@@ -54,10 +53,8 @@ class TableState:
     is_new: bool = False
     """A transaction has created the table, and may still roll back."""
     relayed_at: float | None = None
-    relay_thread: threading.Thread | None = None
-    """The last one that a commit has started."""
-    is_exiting: bool = False
-    """The program waits for that thread to finish its page."""
+    paused_until: float = 0
+    """After an outage, commits send no left rows before this time."""
     reported_at: float | None = None
     """When a relay has last logged a row that stays."""
     logged_codes: set[object] = field(default_factory=set)

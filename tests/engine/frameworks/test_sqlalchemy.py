@@ -17,7 +17,6 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scop
 import leaseforge
 from leaseforge.client import eager_mode
 from leaseforge.sqlalchemy import create_jobs_table, enqueue_on_commit, relay_from
-from leaseforge.sqlalchemy.table import PoolTable
 from tests.support import eventually, free_port
 
 
@@ -154,7 +153,6 @@ def test_job_from_an_outage_is_sent_by_a_later_commit_with_the_corrected_address
 
     place(2)
     session.commit()
-    PoolTable(session.bind).state.relay_thread.join()
 
     assert enqueued() == stored(session) == [1, 2]
     assert "1 committed job(s) wait in the table leaseforge_pending_jobs" in caplog.text

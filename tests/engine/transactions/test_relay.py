@@ -7,8 +7,6 @@ import sqlite3
 import threading
 import time
 from contextlib import closing
-from contextvars import ContextVar
-from types import SimpleNamespace
 
 import pytest
 from redis import Redis
@@ -249,76 +247,49 @@ def test_missing_replica_holds_back_no_other_job(engine, target, leave, client, 
     assert (waits, len(PoolTable(engine).read_page(0))) == ([[1, 2, 3]], 1)
 
 
-def test_commit_does_not_wait_for_the_relay_that_it_starts(engine, leave, client, redis_url, monkeypatch):
-    def enqueue(jobs, answers):
-        if jobs[0].queue == "slow":
-            assert has_returned.wait(10)
-        return enqueue_with_times(jobs, answers)
-
-    has_returned = threading.Event()
-    monkeypatch.setattr(sender, "enqueue_with_times", enqueue)
-    leave(note.using(queue="slow").job(1))
-
-    with redirect_to(redis_url):
-        commit(engine, note.job(2))
-        assert stored(client) == [2]
-        has_returned.set()
-        PoolTable(engine).state.relay_thread.join()
-
-    assert stored(client) == [1, 2]
-
-
 def commit(engine, job):
     with Session(engine) as session, session.begin():
         enqueue_on_commit(session, job)
 
 
-def test_exit_stops_waiting_for_a_relay_and_lets_it_finish_only_its_page(engine, leave, client, redis_url, monkeypatch):
+def test_commit_sends_a_left_durable_job_and_does_not_wait_for_its_copy(engine, leave, client, redis_url, waits):
+    [left] = leave(note.using(durability="journal").job(1))
+
+    with redirect_to(redis_url):
+        commit(engine, note.job(2))
+
+    assert (waits, stored(client)) == ([], [1, 2])
+    assert [row.receipt for row in PoolTable(engine).read_page(0)] == [left.receipt]
+
+
+@pytest.mark.usefixtures("waits")
+def test_commit_whose_copy_has_arrived_also_confirms_left_rows(engine, leave, client, redis_url, monkeypatch):
+    monkeypatch.setattr("leaseforge.core.transitions.enqueue.calls.wait_for_postgres", lambda *_, **__: ())
+    leave(note.using(durability="journal").job(1))
+
+    with redirect_to(redis_url):
+        commit(engine, note.using(durability="journal").job(2))
+
+    assert (stored(client), PoolTable(engine).read_page(0)) == ([1, 2], [])
+
+
+def test_commits_do_not_try_a_frozen_node_again_and_again(engine, leave, client, redis_url, monkeypatch):
     def enqueue(jobs, answers):
+        tries.append(jobs[0].queue)
         if jobs[0].queue == "frozen":
-            assert has_exited.wait(10)
+            raise StoreUnavailable("its node is down")
         return enqueue_with_times(jobs, answers)
 
-    has_exited, exit_hooks = threading.Event(), []
+    tries = []
     monkeypatch.setattr(sender, "enqueue_with_times", enqueue)
-    monkeypatch.setattr(sender, "_EXIT_WAIT_S", 0)
-    monkeypatch.setattr(sender, "atexit", SimpleNamespace(register=exit_hooks.append, unregister=exit_hooks.remove))
-    for module in ("sender", "table"):
-        monkeypatch.setattr(f"leaseforge.transactions.{module}.MAX_ROWS", 1)
-    leave(note.using(queue="frozen").job(1), note.job(2))
+    monkeypatch.setattr(sender, "RELAY_EVERY_S", 0)
+    leave(note.using(queue="frozen").job(1))
 
     with redirect_to(redis_url):
-        commit(engine, note.job(3))
-        thread = PoolTable(engine).state.relay_thread
-        exit_hooks[0]()
-        has_exited.set()
-        thread.join()
-
-    assert (thread.daemon, exit_hooks, stored(client)) == (True, [], [1, 3])
-
-
-def test_commit_starts_no_relay_for_rows_that_it_cannot_send(engine, leave, redis_url, caplog):
-    leave(ordered.job(1), damage=b"\xc1")
-    leave(ordered.job(2))
-
-    with redirect_to(redis_url):
+        commit(engine, note.job(2))
         commit(engine, note.job(3))
 
-    assert PoolTable(engine).state.relay_thread is None
-    assert "its job is unreadable" in caplog.text
-
-
-def test_relay_of_a_commit_has_its_context_variables(engine, leave, client, redis_url):
-    path = ContextVar("path")
-    chosen = create_engine(engine.url, creator=lambda: sqlite3.connect(path.get()))
-    leave(note.job(1))
-
-    with redirect_to(redis_url), path.set(engine.url.database):
-        commit(chosen, note.job(2))
-        PoolTable(chosen).state.relay_thread.join()
-    chosen.dispose()
-
-    assert stored(client) == [1, 2]
+    assert (stored(client), tries) == ([2, 3], ["default", "frozen", "default"])
 
 
 def test_commit_sends_the_left_rows_of_a_database_in_memory(target, client, redis_url, monkeypatch):
@@ -352,7 +323,7 @@ def test_relays_at_the_same_time_store_each_job_once_and_the_last_debounce_wins(
 
     late = PoolTable(engine)
     late.read_page = lambda _: rows[:-1]  # it has read the rows before the first relay deleted them
-    Sender(late, target, is_relay=True).relay()
+    Sender(late, target, is_worker=True).relay()
 
     assert stored(client) == [1, 2, 3, 4, 8]
 

@@ -14,8 +14,7 @@ from sqlalchemy.util import greenlet_spawn
 
 import leaseforge
 from leaseforge.sqlalchemy import create_jobs_table, enqueue_on_commit
-from leaseforge.sqlalchemy.table import ConnectionTable, relay
-from leaseforge.transactions.sender import Target
+from leaseforge.sqlalchemy.table import ConnectionTable
 from tests.engine.features.journal.postgres import PASSWORD
 from tests.engine.frameworks.test_sqlalchemy import charge, enqueued, stored
 from tests.support.mariadb import MariaDB
@@ -201,13 +200,6 @@ def test_order_without_a_pool_opens_one_more_connection(database, monkeypatch):
     place(database.owner, 2)
 
     assert len(opened) == 2
-
-
-def test_asyncpg_relays_although_the_programs_exit_has_closed_the_executors(database, monkeypatch):
-    engine = create_async_engine(database.owner.url.set(drivername="postgresql+asyncpg", host="localhost"))
-    monkeypatch.delattr("concurrent.futures.ThreadPoolExecutor.submit")
-
-    assert relay(engine.sync_engine, Target("", None)) is None
 
 
 @pytest.mark.anyio

@@ -132,11 +132,11 @@ class Sender:
 
     def relay_if_due(self) -> None:
         """Call it after a commit, because no worker may know this database. Sends one page, and logs errors."""
-        state, now = self._table.state, time.monotonic()
-        is_due = state.relayed_at is None or now - state.relayed_at >= RELAY_EVERY_S
+        state, now, confirmed = self._table.state, time.monotonic(), frozenset(self._confirmed)
+        is_due = confirmed not in state.relayed_at or now - state.relayed_at[confirmed] >= RELAY_EVERY_S
         if self._failures or not is_due or now < state.paused_until:
             return
-        state.relayed_at = now
+        state.relayed_at[confirmed] = now
         try:
             self.relay()
         except Exception as error:

@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from leaseforge.model.job_request import Durability
 from leaseforge.transactions.dialects import (
     FAILED_TRANSACTION,
     HAS_OTHER_OWNER,
@@ -52,7 +53,8 @@ class TableState:
     """The qualified name, once the table is found."""
     is_new: bool = False
     """A transaction has created the table, and may still roll back."""
-    relayed_at: float | None = None
+    relayed_at: dict[frozenset[Durability], float] = field(default_factory=dict)
+    """By what the commit could confirm. Otherwise frequent ordinary commits would leave a durable one no turn."""
     paused_until: float = 0
     """After an outage, commits send no left rows before this time."""
     reported_at: float | None = None

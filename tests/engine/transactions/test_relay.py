@@ -268,9 +268,10 @@ def test_commit_whose_copy_has_arrived_also_confirms_left_rows(engine, leave, cl
     leave(note.using(durability="journal").job(1))
 
     with redirect_to(redis_url):
-        commit(engine, note.using(durability="journal").job(2))
+        commit(engine, note.job(2))  # its relay cannot confirm the row
+        commit(engine, note.using(durability="journal").job(3))
 
-    assert (stored(client), PoolTable(engine).read_page(0)) == ([1, 2], [])
+    assert (stored(client), PoolTable(engine).read_page(0)) == ([1, 2, 3], [])
 
 
 def test_commits_do_not_try_a_frozen_node_again_and_again(engine, leave, client, redis_url, monkeypatch):

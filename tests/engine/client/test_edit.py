@@ -3,7 +3,7 @@
 import pydantic
 import pytest
 
-from leaseforge import BadInput, JobNotFound, PayloadTooLarge, task
+from leaseforge import BadInput, Context, JobNotFound, JobRef, PayloadTooLarge, task
 from leaseforge.core.catalog.search_fields import publish_search_fields
 from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.core.transitions.settle.settlements import Outcome
@@ -110,10 +110,13 @@ class Order(pydantic.BaseModel):
 
 @pytest.mark.parametrize("permanent", ["", "permanent"], ids=["edit", "retry"])
 async def test_search_finds_the_default_of_a_field_that_stays_unset(client, live_queue, permanent):
-    job_id = fail(live_queue, start(live_queue, search=("shop:outlet",)), permanent=permanent)
-    order = Order(number=2)
+    @task
+    def work(ctx: Context, order: Order) -> None: ...
 
-    assert await (client.retry(job_id, payload=order) if permanent else client.edit(job_id, order))
+    job_id = fail(live_queue, start(live_queue, search=("shop:outlet",)), permanent=permanent)
+    job, order = JobRef(job_id, live_queue.name, True, work), Order(number=2)
+
+    assert await (client.retry(job, payload=order) if permanent else client.edit(job, order))
 
     assert [job.id for job in await client.jobs("shop:main")] == [job_id]
     assert (await client.job(job_id)).payload == b'{"number":2}'

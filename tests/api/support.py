@@ -5,19 +5,22 @@ from datetime import UTC, datetime, timedelta
 from itertools import count
 from typing import Any
 
+import redis
+
 from leaseforge.core.transitions.claim.exchange import exchange_call
 from leaseforge.core.transitions.enqueue.calls import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.settle.settlements import Outcome, Settlement
-from leaseforge.features.statistics.history import roll_up_call
+from leaseforge.features.statistics.history import roll_up_all, roll_up_call
 from leaseforge.features.workers.model import WorkerReport, WorkerState
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.features.workers.versions import current_version
 from leaseforge.model.claim import Claim
-from leaseforge.model.keys import queue_key
+from leaseforge.model.keys import queue_key, system_key
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_control.background.incident_evaluator import IncidentEvaluator
 from leaseforge_control.live.snapshot_cache import read_snapshot
+from tests.support import eventually
 
 RUN_ID = "tester"
 NUMBERS = count(1)
@@ -97,3 +100,13 @@ def worker_report(worker_id: str) -> WorkerReport:
         started_ms=1_700_000_000_000,
         ttl_ms=60_000,
     )
+
+
+async def roll_up_as_leader(store: Store, redis_client: redis.Redis) -> None:
+    """Adds up the statistics of all queues. The server under test may be the leader for that, or become it."""
+
+    async def roll_up() -> bool:
+        redis_client.delete(system_key("leader:stats"))
+        return await store.run(roll_up_all(holder="test"))
+
+    await eventually(roll_up)

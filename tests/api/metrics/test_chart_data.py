@@ -8,14 +8,13 @@ import redis
 
 from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.core.transitions.settle.settlements import Outcome
-from leaseforge.features.statistics.history import SERIES, WEEK_S, roll_up_all
+from leaseforge.features.statistics.history import SERIES, WEEK_S
 from leaseforge.features.statistics.releases import Release, record_releases
-from leaseforge.model.keys import system_key
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
-from tests.api.support import claim_job, kill_job, settle
+from tests.api.support import claim_job, kill_job, roll_up_as_leader, settle
 from tests.support.history import plant_runs
 
 THROUGHPUT = "/api/metrics/throughput"
@@ -41,8 +40,7 @@ async def test_the_last_quarter_of_an_hour_is_what_one_sees_without_asking(
 ) -> None:
     await kill_job(store, "mail")
     await store.run(enqueue_job(new_job("echo", queue="reports")))
-    redis_client.delete(system_key("leader:stats"))  # the server under test holds it
-    assert await store.run(roll_up_all(holder="here"))
+    await roll_up_as_leader(store, redis_client)
 
     every, mail = await asked(client, admin), await asked(client, admin, queue="mail")
 

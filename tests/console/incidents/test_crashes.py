@@ -7,14 +7,13 @@ from msgspec import structs
 
 from leaseforge.core.transitions.actions.jobs import DeleteOptions, cancel_job, delete_job
 from leaseforge.core.transitions.settle.settlements import Outcome
-from leaseforge.features.statistics.history import roll_up_all
 from leaseforge.features.workers.crashes import record_crash
 from leaseforge.features.workers.model import WorkerState
 from leaseforge.features.workers.registration import register_worker
 from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.incidents.store import list_open
 from leaseforge_control.live.snapshot_cache import read_snapshot
-from tests.api.support import evaluate_incidents, worker_report
+from tests.api.support import evaluate_incidents, roll_up_as_leader, worker_report
 from tests.console.browsing import words
 from tests.support import eventually
 from tests.support.live_queue import LiveQueue
@@ -132,7 +131,7 @@ async def test_pages_explain_a_crash_that_is_newer_than_their_signals(store, que
 async def test_dismissed_crash_opens_no_other_incident(operator, store, queue, find_incidents):
     crash(queue, "first", queue.add())
     queue.settle(queue.claim_one(), Outcome.COMPLETE)
-    await store.run(roll_up_all(holder="test"))
+    await roll_up_as_leader(store, queue.raw)
     assert crash_kinds(await find_incidents()) == {"worker_lost"}
 
     await operator.submit("/console/workers", "/console/workers/first/dismiss")

@@ -8,10 +8,13 @@ import re
 import sys
 from collections import defaultdict
 from functools import cache, partial
-from pathlib import Path
+from os.path import commonpath
+from pathlib import Path, PurePath
 
 ROOT = Path(__file__).parents[2]
 SENTINEL = "__import__('unittest.mock').mock.sentinel"
+RENAMED = {"Options": "AttemptLimits", "job_actions": "jobs", "queue_actions": "queues"}
+"""Internal names of the latest release that many of its tests use."""
 # Not a syntax tree, because tests also keep programs in strings.
 _IMPORT = re.compile(r"^( *)from (leaseforge[\w.]*) import (\([\w\s,]+\)|\w[\w ,]*\w)", re.MULTILINE)
 _DEFINITION = re.compile(r"^(?:async def |def |class |(?=\w+(?::| =)))(\w+)", re.MULTILINE)
@@ -21,8 +24,10 @@ _DEFINITION = re.compile(r"^(?:async def |def |class |(?=\w+(?::| =)))(\w+)", re
 def index_definitions() -> dict[str, set[str]]:
     modules = defaultdict(set)
     for path in ROOT.glob("*/leaseforge*/**/*.py"):
+        module = ".".join(path.relative_to(ROOT).with_suffix("").parts[1:])
+        modules[path.stem].add(module.rpartition(".")[0])
         for name in _DEFINITION.findall(path.read_text("utf-8")):
-            modules[name].add(".".join(path.relative_to(ROOT).with_suffix("").parts[1:]))
+            modules[name].add(module)
     return modules
 
 
@@ -36,9 +41,22 @@ def is_removed(module: str, name: str, manual: set[str]) -> bool:
 
 
 def import_name(module: str, name: str, alias: str, manual: set[str]) -> str:
-    modules = index_definitions()[name] if is_removed(module, name, manual) else {module}
-    modules = {other for other in modules if other.split(".")[-1] == module.split(".")[-1]} or modules
-    return f"from {min(modules)} import {name} as {alias}" if len(modules) == 1 else f"{alias} = {SENTINEL}.{name}"
+    modules = [module]
+    if is_removed(module, name, manual):
+        name = RENAMED.get(name, name)
+        modules = find_nearest(module, index_definitions()[name])
+    return f"from {modules[0]} import {name} as {alias}" if len(modules) == 1 else f"{alias} = {SENTINEL}.{name}"
+
+
+def find_nearest(module: str, candidates: set[str]) -> list[str]:
+    """Returns the candidates that share the most packages with `module`, and of these those with its name."""
+
+    def rank(other: str) -> tuple[int, bool]:
+        old, new = module.split("."), other.split(".")
+        return len(PurePath(commonpath(["/".join(old), "/".join(new)])).parts), old[-1] == new[-1]
+
+    best = max(map(rank, candidates), default=None)
+    return [other for other in candidates if rank(other) == best]
 
 
 def rewrite_import(statement: re.Match[str], manual: set[str]) -> str:

@@ -6,6 +6,7 @@ import pytest
 
 from leaseforge.common.redaction import MASK
 from leaseforge.common.redis_url import parse_redis_url
+from leaseforge.core.transitions.enqueue.calls import store_jobs
 from leaseforge.model.limits import CHUNK
 from tests.releases.imports import rewrite_tests
 
@@ -25,6 +26,8 @@ def rewrite_and_run(copy, source, file="tests/test_a.py"):
     [
         ("from leaseforge.earlier import (\n    gone,\n    parse_redis_url as value,\n)", parse_redis_url),
         ("from leaseforge.earlier.redaction import MASK\nvalue = MASK", MASK),
+        ("from leaseforge.core.transitions.enqueue import store_jobs as value", store_jobs),
+        ("from leaseforge.earlier import limits\nvalue = limits.__name__", "leaseforge.model.limits"),
         ("if True:\n    from leaseforge.earlier import gone as value", sentinel.gone),
         ("from leaseforge.model import limits\nvalue = limits.CHUNK, limits.GONE", (CHUNK, sentinel.GONE)),
     ],

@@ -13,7 +13,7 @@ from pathlib import Path, PurePath
 
 ROOT = Path(__file__).parents[2]
 SENTINEL = "__import__('unittest.mock').mock.sentinel"
-RENAMED = {"Options": "AttemptLimits", "job_actions": "jobs", "queue_actions": "queues"}
+RENAMED = {"Options": "AttemptLimits", "job_actions": "jobs", "queue_actions": "queues", "step_values": "waits"}
 """Internal names of the latest release that many of its tests use."""
 # Not a syntax tree, because tests also keep programs in strings.
 _IMPORT = re.compile(r"^( *)from (leaseforge[\w.]*) import (\([\w\s,]+\)|\w[\w ,]*\w)", re.MULTILINE)

@@ -28,6 +28,8 @@ PRODUCT := api auth cli console control engine static templates worker
 PUBLIC_TESTS := $(addprefix tests/,api auth cli console control engine examples releases security worker)
 # These helpers only wrap internal calls, so the previous release's tests get today's.
 INTERNAL_HELPERS := $(addprefix tests/,support/live_queue.py support/sample_calls.py worker/runner.py)
+# In 2.0.0, this test calls an internal function that is gone, and then waits for ever.
+HANGING_TESTS := tests/engine/client/test_notifications.py::test_each_end_is_notified
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # What the tests with the mark `system` need, by the names in .ci/ensure.
@@ -153,7 +155,8 @@ test-previous: browser programs ## run the tests of the previous release against
 	ln -s $(addprefix ../../,$(PRODUCT)) build/previous
 	tar -c $(INTERNAL_HELPERS) | tar -x -C build/previous
 	$(BIN)/python -m tests.releases.imports build/previous
-	cd build/previous && ../../$(BIN)/pytest -m "not soak" --continue-on-collection-errors $(call parallel,$(PROCESSES)) $(PUBLIC_TESTS)
+	cd build/previous && ../../$(BIN)/pytest -m "not soak" --continue-on-collection-errors $(call parallel,$(PROCESSES)) \
+	    $(addprefix --deselect ,$(HANGING_TESTS)) $(PUBLIC_TESTS)
 
 images: ## build the container images of server and worker (ENGINE=podman for another builder)
 	for target in server worker; do \

@@ -8,8 +8,8 @@ import re
 import sys
 from collections import defaultdict
 from functools import cache, partial
-from os.path import commonpath
-from pathlib import Path, PurePath
+from itertools import takewhile
+from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 SENTINEL = "__import__('unittest.mock').mock.sentinel"
@@ -49,11 +49,12 @@ def import_name(module: str, name: str, alias: str, manual: set[str]) -> str:
 
 
 def find_nearest(module: str, candidates: set[str]) -> list[str]:
-    """Returns the candidates that share the most packages with `module`, and of these those with its name."""
+    """Returns the candidates that share the most packages with `module`. The same last name breaks a tie."""
 
     def rank(other: str) -> tuple[int, bool]:
         old, new = module.split("."), other.split(".")
-        return len(PurePath(commonpath(["/".join(old), "/".join(new)])).parts), old[-1] == new[-1]
+        shared = list(takewhile(lambda pair: pair[0] == pair[1], zip(old, new, strict=False)))
+        return len(shared), old[-1] == new[-1]
 
     best = max(map(rank, candidates), default=None)
     return [other for other in candidates if rank(other) == best]

@@ -159,7 +159,7 @@ class Sender:
             if len(rows) < MAX_ROWS or not self._is_worker:
                 break
             after_id = rows[-1].id
-        # A commit must not wait for the copies of others, unless its own has just shown that they arrive.
+        # A commit waits for the copies of other jobs only if its own copy has just arrived.
         confirmable = [job for job in durable if self._is_worker or job.durability in self._confirmed]
         self._confirm(confirmable, _RELAY_JOURNAL_WAIT_S)
         if (oldest := next((row for row in unfinished if row.receipt in self._causes), None)) is None:

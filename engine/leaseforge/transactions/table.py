@@ -54,7 +54,7 @@ class TableState:
     is_new: bool = False
     """A transaction has created the table, and may still roll back."""
     relayed_at: dict[frozenset[Durability], float] = field(default_factory=dict)
-    """By what the commit could confirm. Otherwise frequent ordinary commits would leave a durable one no turn."""
+    """One time for each set of confirmed durabilities. With a shared time, ordinary commits would take every turn."""
     paused_until: float = 0
     """After an outage, commits send no left rows before this time."""
     reported_at: float | None = None

@@ -147,7 +147,7 @@ local KEEP_RECEIPT_MS = '600000'
 local function keep_receipts(receipts)
   for key, receipt in pairs(receipts) do
     if receipt.is_held then
-      -- Also a repeat must write, or WAIT would not wait for the job.
+      -- A repeat must write too, or WAIT would not wait for the job.
       redis.call('SET', key, receipt.answer, 'KEEPTTL')
     else
       redis.call('SET', key, receipt.answer, 'PX', KEEP_RECEIPT_MS)

@@ -73,7 +73,8 @@ local function may_wait_for(id, job)
     end
     parent = reply_as and grandparent
   end
-  -- A script cannot read an ancestor in another queue. Above it may be any job of the family but its own children.
+  -- A script cannot read an ancestor in another queue. So any job of the family may be waiting for that ancestor,
+  -- except the ancestor's own children.
   local _, root, other_parent = unpack(read_record(id, 'root', 'parent') or {})
   return root == job.root and other_parent ~= parent
 end

@@ -31,7 +31,7 @@ x-process-environment: &process-environment
 
 x-server: &server
   <<: *process
-  image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:2.0.0}
+  image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:3.0.0}
   mem_limit: ${LEASEFORGE_SERVER_MEMORY:-512m}
   # Put other settings in server.env, one per line, such as LEASEFORGE_WEB_URL. See docs/reference/configuration.md.
   env_file: [{path: server.env, required: false}]
@@ -91,7 +91,7 @@ services:
 
   worker:
     <<: *process
-    image: ${LEASEFORGE_WORKER_IMAGE:-leaseforge-worker:2.0.0}
+    image: ${LEASEFORGE_WORKER_IMAGE:-leaseforge-worker:3.0.0}
     # Set LEASEFORGE_TASKS to the task modules in your image (deploy/docker/tasks.Dockerfile). Default: the demo tasks.
     command: worker ${LEASEFORGE_TASKS:---demo}
     scale: ${LEASEFORGE_WORKERS:-1}
@@ -112,7 +112,7 @@ services:
   # --- These two services only build the images. A build in `server` or `worker` would overwrite your custom image.
   server-image: &image
     <<: *defaults
-    image: leaseforge-server:2.0.0
+    image: leaseforge-server:3.0.0
     build: &build
       context: ../..
       dockerfile: deploy/docker/Dockerfile
@@ -125,7 +125,7 @@ services:
 
   worker-image:
     <<: *image
-    image: leaseforge-worker:2.0.0
+    image: leaseforge-worker:3.0.0
     build: {<<: *build, target: worker}
 
   # --- Profile migrate: `docker compose run --rm migrate` converts the data of an earlier release.
@@ -133,7 +133,7 @@ services:
     <<: *process
     profiles: [migrate]
     restart: "no"
-    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:2.0.0}
+    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:3.0.0}
     command: [migrate, --wait, 2m]
     mem_limit: 256m
     environment:
@@ -145,7 +145,7 @@ services:
   gateway:
     <<: *process
     profiles: [grpc]
-    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:2.0.0}
+    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:3.0.0}
     command: [gateway]
     mem_limit: ${LEASEFORGE_GATEWAY_MEMORY:-512m}
     env_file: [{path: gateway.env, required: false}]

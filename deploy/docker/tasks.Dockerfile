@@ -1,6 +1,6 @@
 # A worker image with your tasks. Run this in a folder with mytasks.py and requirements.txt (which may be empty):
 #   docker build -f tasks.Dockerfile -t my-worker:1 .
-ARG WORKER_IMAGE=leaseforge-worker:2.0.0
+ARG WORKER_IMAGE=leaseforge-worker:3.0.0
 
 # Adds your packages. The worker's packages keep their versions, so a conflicting requirement fails the build.
 FROM ${WORKER_IMAGE} AS packages

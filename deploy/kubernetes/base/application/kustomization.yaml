@@ -30,6 +30,6 @@ configMapGenerator:
       - LEASEFORGE_WORKER_QUEUES=*
 images:
   - name: leaseforge-server
-    newTag: 2.0.0
+    newTag: 3.0.0
   - name: leaseforge-worker
-    newTag: 2.0.0
+    newTag: 3.0.0

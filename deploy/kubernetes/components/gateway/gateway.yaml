@@ -54,7 +54,7 @@ spec:
               app.kubernetes.io/name: leaseforge-gateway
       initContainers:
         - name: wait-for-redis
-          image: leaseforge-server:2.0.0
+          image: leaseforge-server:3.0.0
           args: [wait-for-redis, --timeout, 5m]
           env:
             - name: LEASEFORGE_REDIS_URL_FILE
@@ -73,7 +73,7 @@ spec:
               readOnly: true
       containers:
         - name: gateway
-          image: leaseforge-server:2.0.0
+          image: leaseforge-server:3.0.0
           args: [gateway]
           env:
             - name: LEASEFORGE_GATEWAY_ADDR

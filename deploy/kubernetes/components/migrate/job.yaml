@@ -32,7 +32,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: migrate
-          image: leaseforge-server:2.0.0
+          image: leaseforge-server:3.0.0
           args: [migrate, --wait, 5m]
           env:
             - name: LEASEFORGE_REDIS_URL_FILE

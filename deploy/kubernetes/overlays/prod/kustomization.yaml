@@ -21,11 +21,11 @@ images:
   # To pin an image, replace newTag with `digest: sha256:...`.
   - name: leaseforge-server
     newName: registry.example.com/leaseforge-server
-    newTag: 2.0.0
+    newTag: 3.0.0
   # Your image, based on leaseforge-worker (docs/operations/containers.md).
   - name: leaseforge-worker
     newName: registry.example.com/mytasks-worker
-    newTag: 2.0.0
+    newTag: 3.0.0
 configMapGenerator:
   - name: leaseforge-server
     behavior: merge

@@ -23,7 +23,6 @@ from leaseforge.values.pydantic_types import (
     find_parts,
     has_pydantic_rules,
     is_from_pydantic,
-    is_left_to_msgspec,
     is_model,
 )
 from leaseforge.values.time_formats import add_time_formats
@@ -217,7 +216,7 @@ def to_decodable(annotation: Any) -> Any:
 def find_unchecked_rules(annotation: Any) -> str:
     """Returns why a usable annotation has Pydantic's constraints or validators that nothing applies. Otherwise ''."""
     try:
-        if has_pydantic_rules(annotation, skip=is_left_to_msgspec):
+        if has_pydantic_rules(annotation):
             create_pydantic_type(annotation)
     except TypeError as error:
         return f"{error}. Use `msgspec.Meta` in place of Pydantic's constraints, or use a Pydantic model"

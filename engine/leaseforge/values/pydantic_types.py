@@ -102,9 +102,7 @@ def create_pydantic_type(annotation: Any) -> PydanticType:
         raise TypeError(error.message.partition(". ")[0]) from None
     can_convert, loss = _can_convert(adapter.core_schema), _find_loss(annotation)
     if loss and can_convert:
-        if has_pydantic_rules(annotation, skip=is_left_to_msgspec):
-            raise TypeError(loss)
-        can_convert = False
+        raise TypeError(loss)
     members = {"annotation": annotation, "adapter": adapter, "can_convert": can_convert, "only_checks": bool(loss)}
     return PydanticType("PydanticType", (), members)
 
@@ -156,8 +154,8 @@ def _find_lost_type(part: Any) -> str:
     return ""
 
 
-def is_left_to_msgspec(part: Any) -> bool:
-    """The constructor of a Pydantic dataclass has checked its fields, so a worker can do without its validators."""
+def _is_left_to_msgspec(part: Any) -> bool:
+    """The constructor of a Pydantic dataclass has checked its fields. Its validators must not get misread values."""
     return is_from_pydantic(_class_of(part)) and bool(_find_loss(part))
 
 
@@ -196,9 +194,9 @@ def is_from_pydantic(cls: type) -> bool:
     return has_schema or any(base.__module__.partition(".")[0] in _PACKAGES for base in cls.__mro__)
 
 
-def has_pydantic_rules(annotation: Any, skip: Callable[[Any], bool] = lambda _part: False) -> bool:
-    """Returns whether the annotation has a part from Pydantic or annotated_types, apart from whole models."""
-    classes = map(_class_of, find_parts(annotation, skip))
+def has_pydantic_rules(annotation: Any) -> bool:
+    """Returns whether the annotation has a part from Pydantic or annotated_types that needs Pydantic's adapter."""
+    classes = map(_class_of, find_parts(annotation, skip=_is_left_to_msgspec))
     return any(is_from_pydantic(cls) and not is_model(cls) for cls in classes)
 
 

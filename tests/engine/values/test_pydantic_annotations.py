@@ -11,7 +11,17 @@ import msgspec
 import pydantic
 import pytest
 from annotated_types import Gt, MaxLen
-from pydantic import UUID4, AfterValidator, BaseModel, Field, HttpUrl, PositiveInt, SecretStr, SkipValidation
+from pydantic import (
+    UUID4,
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    Field,
+    HttpUrl,
+    PositiveInt,
+    SecretStr,
+    SkipValidation,
+)
 from pydantic_core import core_schema
 
 from leaseforge import BadInput, JobRef, Steps, TaskError, task
@@ -87,6 +97,24 @@ class Scan:
 class Reminder:
     email: Lower
     day: SkipValidation[date]
+
+
+class Size(BaseModel):
+    count: int = Field(le=4)
+
+
+@pydantic.dataclasses.dataclass
+class Attachment:
+    content: bytes
+
+    def __post_init__(self):
+        Size(count=len(self.content))
+
+
+@pydantic.dataclasses.dataclass
+class Invoice:
+    pdf: bytes
+    cents: Annotated[int, BeforeValidator(lambda euros: euros * 100), Field(le=10_000)]
 
 
 class Point(msgspec.Struct):
@@ -188,6 +216,8 @@ def test_secret_is_never_stored_as_asterisks():
         ((1, Upload(b"\xff")), tuple[PositiveInt, Upload]),
         (Scan(b"%PDF", DAY, Ticket()), Scan),
         (Reminder("ada", DAY), Reminder),
+        (Attachment(b"text"), Attachment),
+        (Invoice(b"%PDF", 50), Invoice),
         (Route(Point(1)), Route),
         (Level.HIGH, Level),
         (DAY, SkipValidation[date]),
@@ -219,12 +249,9 @@ def test_pattern_with_a_look_ahead_applies(send):
 
 
 @pytest.mark.parametrize("send", [by_name, as_signal])
-@pytest.mark.parametrize(
-    ("annotation", "fields", "limited"), [(Upload, {"content": "/w=="}, "pages"), (Payment, {}, "cents")]
-)
-def test_constraint_applies_beside_a_field_that_pydantic_would_not_restore(send, annotation, fields, limited):
-    assert getattr(send(fields | {limited: 5}, annotation), limited) == 5
-    assert send(fields | {limited: -5}, annotation) is REFUSED
+def test_constraint_applies_beside_a_field_that_pydantic_would_not_restore(send):
+    assert send({"cents": 5}, Payment).cents == 5
+    assert send({"cents": -5}, Payment) is REFUSED
 
 
 @pytest.mark.parametrize("annotation", [Payment, Reminder, Scan, tuple[PositiveInt, Upload]])

@@ -3,7 +3,7 @@
 Pydantic is imported only for such an annotation.
 """
 
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
@@ -116,16 +116,22 @@ def _create_adapter(annotation: Any, regex_engine: Literal["rust-regex", "python
 
 
 def _has_class_beside_dict(members: list[Any]) -> bool:
-    """Looks at the members of a union, and at the items of its lists, as in `list[Model] | list[dict]`."""
-    arguments = [argument for each in members if get_origin(each) is list for argument in get_args(each)]
+    """Looks at the members of a union, and at the items of its sequences, as in `list[Model] | list[dict]`."""
+    arguments = [argument for each in members if _is_kind_of(each, Sequence) for argument in get_args(each)[:1]]
     items = [item for argument in arguments for item in list_members(argument)]
     return _mixes_class_and_dict(members) or _mixes_class_and_dict(items)
 
 
 def _mixes_class_and_dict(types: list[Any]) -> bool:
-    classes = [cls for each in types if isinstance(cls := get_origin(each) or each, type)]
-    has_class = any(is_model(cls) or is_dataclass(cls) for cls in classes)
-    return has_class and any(issubclass(cls, Mapping) for cls in classes)
+    """Also true for `dict[str, Model] | dict`."""
+    dicts = [each for each in types if _is_kind_of(each, Mapping)]
+    values = [part for each in dicts for argument in get_args(each) for part in find_parts(argument)]
+    classes = [get_origin(each) or each for each in (types + values if len(dicts) > 1 else types)]
+    return bool(dicts) and any(isinstance(cls, type) and (is_model(cls) or is_dataclass(cls)) for cls in classes)
+
+
+def _is_kind_of(annotation: Any, base: type) -> bool:
+    return isinstance(cls := get_origin(annotation) or annotation, type) and issubclass(cls, base)
 
 
 def _find_loss(annotation: Any) -> str:

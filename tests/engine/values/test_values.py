@@ -1,7 +1,7 @@
 """A value arrives equal, or as its annotation asks, or is refused, in each of the five ways that it can take."""
 
 from collections import OrderedDict, namedtuple
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
@@ -426,6 +426,9 @@ def test_dictionary_that_would_lose_keys_to_a_model_of_its_union_is_refused():
         (EVENT, Party | Mapping[str, Any] | None),
         (EVENT, OrDict[Changes]),
         ([EVENT], list[Changes] | list[dict]),
+        ([EVENT], Sequence[Changes] | Sequence[dict]),
+        ({"first": EVENT}, dict[str, Changes] | dict[str, Any]),
+        ({"all": [EVENT]}, Mapping[str, list[Changes]] | dict),
     ],
 )
 def test_dictionary_beside_a_model_in_a_union_keeps_its_keys(send, value, annotation):

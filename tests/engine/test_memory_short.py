@@ -728,6 +728,26 @@ def test_map_of_a_child_waits_for_the_room_of_another_child(queue, is_same_queue
     assert stage(queue, second, queue, 5).pages is ResultCode.CONFLICT
 
 
+@pytest.mark.parametrize(("has_moved", "code"), [(True, ResultCode.CONFLICT), (False, ResultCode.FULL)])
+def test_map_of_a_child_waits_only_for_a_map_that_has_moved_within_an_hour(queue, has_moved, code):
+    for parent in [start(queue), start(queue)]:
+        start_children(queue, parent, [queue.name])
+    first, second = queue.claim(2)
+    queue.settle(first, Outcome.SUSPEND, wait=stage(queue, first, queue, 2))
+    queue.run(forward_follow_ups(queue.name))
+    part, _ = queue.claim(2)
+    outside = start(queue)
+    fill_to(queue, 0.65)
+    assert stage(queue, second, queue, 5).pages is ResultCode.CONFLICT
+
+    progress = queue.raw.hget(queue.key("meta"), "map_progress").decode().rpartition(" ")[0]
+    queue.raw.hset(queue.key("meta"), "map_progress", f"{progress} {queue.now_ms() - 3_600_000}")
+    if has_moved:
+        queue.settle(part, Outcome.COMPLETE)
+
+    assert [stage(queue, job, queue, 5).pages for job in (second, outside)] == [code, ResultCode.CONFLICT]
+
+
 @pytest.mark.parametrize(("second", "starts"), [("beside", False), ("after", True), ("later", True), ("inside", True)])
 def test_open_map_holds_room_for_its_results(queue, second, starts):
     first = start(queue)

@@ -28,6 +28,7 @@ local MAX_COUNTED_MAPS = 1000
 local MIN_AGE_MS = 60000
 -- The room of a map is free this long after its end, at the latest.
 local FREED_AFTER_MS = 600000
+local STALLED_AFTER_MS = 3600000
 
 local function count_unstarted_pages()
   local pages, entries = 0, redis.call('ZRANGE', PREFIX .. 'index:paging', 0, MAX_COUNTED_MAPS - 1, 'REV', 'WITHSCORES')
@@ -79,6 +80,17 @@ local function may_wait_for(id, job)
   return root == job.root and other_parent ~= parent
 end
 
+-- Returns whether no child of the map has ended for a long time.
+local function is_stalled(K, id, counts)
+  local progress = id .. ' ' .. counts
+  local seen, since = string.match(read_meta().map_progress or '', '^(.+) (%d+)$')
+  if seen ~= progress then
+    redis.call('HSET', K.meta, 'map_progress', progress .. ' ' .. NOW_TEXT)
+    return false
+  end
+  return NOW - tonumber(since) >= STALLED_AFTER_MS
+end
+
 -- Returns whether the last map that got room is open, or has ended only lately. A map that waits for `job` frees nothing.
 local function will_free_room(K, job)
   local id, seen_at = string.match(read_meta().last_map or '', '^(%S+) (%d+)$')
@@ -88,7 +100,8 @@ local function will_free_room(K, job)
   local last = id and redis.pcall('HMGET', record_key(id), 'state', 'children') or {}
   if last[1] == 'scheduled' and last[2] then
     note_map(K, id)
-    return true
+    -- Children of two workflows can wait for each other across queues, and no script sees that cycle.
+    return not (job.reply_as and is_stalled(K, id, last[2]))
   end
   return id and NOW - tonumber(seen_at) < FREED_AFTER_MS
 end

@@ -3,12 +3,13 @@
 Pydantic is imported only for such an annotation.
 """
 
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
+from itertools import permutations
 from types import GenericAlias
-from typing import Any, ClassVar, Literal, TypeAliasType, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, ClassVar, Literal, TypeAliasType, TypeVar, get_args, get_origin, get_type_hints, is_typeddict
 
 import msgspec
 import msgspec.inspect
@@ -116,18 +117,27 @@ def _create_adapter(annotation: Any, regex_engine: Literal["rust-regex", "python
 
 
 def _has_class_beside_dict(members: list[Any]) -> bool:
-    """Looks at the members of a union, and at the items of its sequences, as in `list[Model] | list[dict]`."""
-    arguments = [argument for each in members if _is_kind_of(each, Sequence) for argument in get_args(each)[:1]]
-    items = [item for argument in arguments for item in list_members(argument)]
-    return _mixes_class_and_dict(members) or _mixes_class_and_dict(items)
+    """Compares the members of a union at any depth, as in `Model | dict` or `list[Model] | list[dict]`."""
+    return any(
+        _holds_class(one) and (other in (object, Any) or (_holds_dict(other) and _is_array(one) == _is_array(other)))
+        for one, other in permutations(members, 2)
+    )
 
 
-def _mixes_class_and_dict(types: list[Any]) -> bool:
-    """Also true for `dict[str, Model] | dict`."""
-    dicts = [each for each in types if _is_kind_of(each, Mapping)]
-    values = [part for each in dicts for argument in get_args(each) for part in find_parts(argument)]
-    classes = [get_origin(each) or each for each in (types + values if len(dicts) > 1 else types)]
-    return bool(dicts) and any(isinstance(cls, type) and (is_model(cls) or is_dataclass(cls)) for cls in classes)
+def _holds_class(annotation: Any) -> bool:
+    return any(map(_is_record, find_parts(annotation, skip=is_typeddict)))
+
+
+def _holds_dict(annotation: Any) -> bool:
+    return any(part is object or _is_kind_of(part, Mapping) for part in find_parts(annotation, skip=_is_record))
+
+
+def _is_record(annotation: Any) -> bool:
+    return isinstance(cls := get_origin(annotation) or annotation, type) and (is_model(cls) or is_dataclass(cls))
+
+
+def _is_array(annotation: Any) -> bool:
+    return _is_kind_of(annotation, Sequence) or _is_kind_of(annotation, Set)
 
 
 def _is_kind_of(annotation: Any, base: type) -> bool:

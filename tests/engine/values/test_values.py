@@ -428,6 +428,11 @@ def test_dictionary_that_would_lose_keys_to_a_model_of_its_union_is_refused():
         ([EVENT], list[Changes] | list[dict]),
         ([EVENT], Sequence[Changes] | Sequence[dict]),
         ({"first": EVENT}, dict[str, Changes] | dict[str, Any]),
+        (EVENT, Changes | object),
+        ([EVENT], list[Changes] | list),
+        ([EVENT], list[Changes] | list[Any]),
+        ([[EVENT]], list[list[Changes]] | list[list[dict]]),
+        ([[EVENT]], list[list[Changes]] | list[list]),
         ({"all": [EVENT]}, Mapping[str, list[Changes]] | dict),
     ],
 )

@@ -115,20 +115,24 @@ class Sender:
         return dict.fromkeys(waiting) | {each: self._answers[each] for each in receipts if each in self._answers}
 
     def _send_own(self, jobs: Sequence[NewJob]) -> list[NewJob]:
-        """Also sends the earlier rows of their lines. Returns those of `jobs` that need `_confirm`."""
+        """Also sends the earlier rows of their lines. Returns the jobs that this commit must confirm."""
         ids = self._table.find_ids([job.receipt for job in jobs])
         entries = [_Entry(ids[job.receipt], find_line(job), job) for job in jobs if job.receipt in ids]
+        blocking: list[NewJob] = []
         if lines := {entry.line for entry in entries if entry.line is not None}:
             earlier = self._table.read_earlier(lines, ids.values())
             if len(earlier) == MAX_ROWS:  # there may be more, so only these can go
-                self._send(self._decode([row for row in earlier if row.id < min(ids.values())]))
+                blocking = self._send(self._decode([row for row in earlier if row.id < min(ids.values())]))
                 self._held_from |= dict.fromkeys(lines, 0)
             else:
                 entries += self._decode(earlier)
         durable = self._send(sorted(entries, key=attrgetter("id")))
         if missing := [job for job in jobs if job.receipt not in ids]:  # rolled back, or sent by another process
             self._answers |= self._target.run(read_receipts(missing))
-        return [job for job in durable if job.receipt in ids]
+        # Without a worker, a full page of unconfirmed rows would hold back its lines for good.
+        durabilities = {entry.job.durability for entry in entries}
+        blocking = [job for job in blocking if job.durability in durabilities]
+        return blocking + [job for job in durable if job.receipt in ids]
 
     def relay_if_due(self) -> None:
         """Call it after a commit, because no worker may know this database. Sends one page, and logs errors."""

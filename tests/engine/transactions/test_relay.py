@@ -274,6 +274,23 @@ def test_commit_whose_copy_has_arrived_also_confirms_left_rows(engine, leave, cl
     assert (stored(client), PoolTable(engine).read_page(0)) == ([1, 2, 3], [])
 
 
+@pytest.mark.usefixtures("waits")
+def test_durable_commit_confirms_the_rows_that_hold_back_its_key(engine, leave, client, redis_url, monkeypatch):
+    for module in ("sender", "table"):
+        monkeypatch.setattr(f"leaseforge.transactions.{module}.MAX_ROWS", 3)
+    monkeypatch.setattr("leaseforge.core.transitions.enqueue.calls.wait_for_postgres", lambda *_, **__: ())
+    durable = ordered.using(durability="journal")
+    left = leave(durable.job(1), durable.job(2), durable.job(3))
+
+    with redirect_to(redis_url):
+        commit(engine, ordered.job(4))  # it waits for no copy
+        assert [row.receipt for row in PoolTable(engine).read_page(0)] == [job.receipt for job in left]
+        commit(engine, durable.job(5))
+        commit(engine, ordered.job(6))
+
+    assert stored(client) == [1, 2, 3, 4, 5, 6]
+
+
 def test_commits_do_not_try_a_frozen_node_again_and_again(engine, leave, client, redis_url, monkeypatch):
     def enqueue(jobs, answers):
         tries.append(jobs[0].queue)

@@ -261,10 +261,7 @@ def apply_options(
 
     With the task's code at hand, `compute` returns the value of its function for an option, or None.
     """
-    declared: Mapping[str, Any] = _list_declared(task) if task else {}
-    if task and task.is_refused_in(queue):  # the caller could run the hook past the guard
-        declared = without_options(declared, ["on_failure"])
-    added = _inherit_options(job, declared, compute) if declared else {}
+    added = {} if task is None else _inherit_options(job, task, queue, compute)
     has_task_limit = task is not None and task.has_max_attempts and "max_attempts" in job.inherits
     if not added and not has_task_limit and queue == job.queue:
         return job
@@ -276,7 +273,14 @@ def apply_options(
     return set_options(completed, added) if added else completed
 
 
-def _inherit_options(job: NewJob, declared: Mapping[str, Any], compute: Callable[[str], Any] | None) -> dict[str, Any]:
+def _inherit_options(
+    job: NewJob, task: TaskOptions, queue: str, compute: Callable[[str], Any] | None
+) -> dict[str, Any]:
+    declared: Mapping[str, Any] = _list_declared(task)
+    if task.is_refused_in(queue):  # the caller could run the hook past the guard
+        declared = without_options(declared, ["on_failure"])
+    if not declared:
+        return {}
     given = list_options(job)
     if job.priority:
         given["priority"] = job.priority

@@ -134,6 +134,14 @@ def test_a_job_id_is_a_lower_case_uuid(text: object) -> None:
     assert not is_job_id(text)
 
 
+@pytest.mark.parametrize("end", ["", "A", "g", "-", "00", "0\n", "\N{ARABIC-INDIC DIGIT ZERO}", "\ud800"], ids=ascii)
+def test_a_job_id_has_only_hex_digits_between_its_hyphens(end: str) -> None:
+    start = "01234567-89ab-cdef-0123-456789abcde"
+
+    assert is_job_id(start + "f")
+    assert not is_job_id(start + end)
+
+
 def test_options_are_stored_compactly_and_read_back() -> None:
     options = AttemptLimits(3, 5000, 10, 20)
 

@@ -101,12 +101,11 @@ def store_jobs(queue: str, jobs: Sequence[NewJob], *, make_call: MakeCall = enqu
     if fields:
         jobs = [with_search_tags(job, fields) for job in jobs]
     call = make_call(queue, jobs)
-    for job in jobs:
-        if job.durability == "replicated":
-            call.wait = ReplicaWait.REQUIRED
-            break
-        if may_have_replicas and job.durability != "local":
-            call.wait = ReplicaWait.AUTO
+    durabilities = {job.durability for job in jobs}
+    if "replicated" in durabilities:
+        call.wait = ReplicaWait.REQUIRED
+    elif may_have_replicas and durabilities - {"local"}:
+        call.wait = ReplicaWait.AUTO
     stored = yield from retry_if_full(queue, call)
     if stored.is_new_queue:
         # The store may have lost its data, and with it the list of queues, since this process registered the queue.
@@ -288,7 +287,7 @@ def enqueue_checked_jobs(
     """
     if not jobs:
         return []
-    journaled = {job.queue for job in jobs if job.durability is Durability.JOURNAL}
+    journaled = _list_journaled_queues(jobs)
     if journaled:
         yield from check_journal_is_on()
     results = {} if results is None else results
@@ -302,6 +301,11 @@ def enqueue_checked_jobs(
     if journaled:
         yield from wait_for_postgres(journaled)
     return enqueued
+
+
+def _list_journaled_queues(jobs: Sequence[NewJob]) -> set[str]:
+    journal = Durability.JOURNAL  # reading an Enum member is slow
+    return {job.queue for job in jobs if job.durability is journal}
 
 
 def enqueue_with_times(jobs: Sequence[NewJob], stored: dict[int, Stored]) -> Plan[None]:
@@ -349,7 +353,7 @@ def preview_enqueue(jobs: Sequence[NewJob]) -> Plan[Enqueued]:
 
 def confirm_durability(jobs: Sequence[NewJob], journal_timeout_s: float) -> Plan[None]:
     """Repeats jobs that have receipts, and waits as their durability asks. Raises as `enqueue_jobs` does."""
-    if journaled := {job.queue for job in jobs if job.durability is Durability.JOURNAL}:
+    if journaled := _list_journaled_queues(jobs):
         yield from check_journal_is_on()
     yield from _repeat_jobs([replace(job, holds_receipt=True) for job in jobs])
     if journaled:

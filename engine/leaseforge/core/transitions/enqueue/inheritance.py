@@ -40,7 +40,7 @@ _find_options = lru_cache(maxsize=1024)(find_options)
 
 def inherit_options(jobs: Sequence[NewJob], batch: str = "") -> Plan[list[NewJob]]:
     """Checks the jobs, and returns them with the options of their tasks. Raises BadInput. See `inherit_each`."""
-    results: list[Any] = yield from inherit_each(list(map(check_job, jobs)), batch)
+    results: list[Any] = yield from inherit_each([check_job(job) for job in jobs], batch)
     for result in results:
         if isinstance(result, BadInput):
             raise result
@@ -60,10 +60,9 @@ def inherit_each(
         return results
     catalog = yield from read_catalog({job.type for job in by_name.values()}, catalog)
     queues: dict[int, str] = {}
-    for position, job in list(by_name.items()):
+    for position, job in [(position, job) for position, job in by_name.items() if has_open_queue(job)]:
         try:
-            if has_open_queue(job):
-                queues[position] = _choose_queue(job.type, catalog.versions.get(job.type, ()))
+            queues[position] = _choose_queue(job.type, catalog.versions.get(job.type, ()))
         except BadInput as error:
             results[position] = error
             del by_name[position]

@@ -43,11 +43,11 @@ def _is_storable(key: ChildKey) -> bool:
     return key.encode(errors="ignore")[:MAX_CHILD_KEY_BYTES].decode(errors="ignore") == key
 
 
-def list_jobs(jobs: Any) -> ChildJobs:
+def list_jobs(jobs: Any, *, is_call: bool) -> ChildJobs:
     """Reads the argument of `map`. It stops after one job too many, because a generator may be endless."""
     if isinstance(jobs, Mapping):
         return ChildJobs(list(jobs.values()), [payloads.to_plain(key) for key in jobs])
-    return ChildJobs(list(islice(jobs, MAX_CHILDREN + 1)))
+    return ChildJobs(list(islice(jobs, MAX_CHILDREN + 1)), is_call=is_call)
 
 
 def has_keys(children: Sequence[Child]) -> bool:
@@ -57,6 +57,8 @@ def has_keys(children: Sequence[Child]) -> bool:
 
 def match_children(children: Sequence[Child], given: ChildJobs) -> Sequence[Child | None]:
     """Returns the child of each job, or None."""
+    if given.is_call and len(children) == 1:
+        return children
     if given.keys is not None and has_keys(children):
         by_key = {child.key: child for child in children}
         return [by_key.get(key) for key in given.keys]
@@ -64,7 +66,7 @@ def match_children(children: Sequence[Child], given: ChildJobs) -> Sequence[Chil
     if all(matches) or len(children) != len(given.jobs):
         return matches
     # A record without `digests` has only the order of its children.
-    if given.is_call or not children[0].digest:
+    if not children[0].digest:
         return children
     if given.keys is not None and set(given.keys) == set(range(len(children))):
         return [children[int(key)] for key in given.keys]

@@ -132,7 +132,7 @@ class StepRunner(StepAttempt):
     ) -> StepPlan[Any]:
         """See Steps.map and Steps.call."""
         # Before the step starts, because a generator of jobs may use other steps.
-        given = None if isinstance(jobs, NewJob) else replace(list_jobs(jobs), is_call=is_call)
+        given = None if isinstance(jobs, NewJob) else list_jobs(jobs, is_call=is_call)
 
         def plan(name: str) -> StepPlan[Any]:
             if given is None:

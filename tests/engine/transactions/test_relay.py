@@ -9,7 +9,6 @@ import time
 from contextlib import closing
 
 import pytest
-from redis import Redis
 from sqlalchemy import StaticPool, create_engine
 from sqlalchemy.orm import Session
 from structlog.testing import capture_logs
@@ -31,6 +30,7 @@ from leaseforge.transactions.sender import Sender, Target
 from leaseforge_worker.loops import pending_jobs_relay
 from leaseforge_worker.monitoring.metrics import Exposition, Gauges, WorkerMetrics
 from tests.support import eventually
+from tests.support.raw_client import raw_client
 
 pytestmark = pytest.mark.slow
 OTHER = "single elsewhere:6379/0"
@@ -190,7 +190,7 @@ def test_relay_waits_for_the_journal_once_after_all_pages(engine, target, leave,
 def test_row_restores_a_durable_job_until_the_journal_has_it(engine, target, leave, client, redis_url, monkeypatch):
     leave(note.using(durability="journal").job(1))
     assert relay(engine, target)
-    with Redis.from_url(redis_url) as redis:
+    with raw_client(redis_url) as redis:
         redis.flushdb()
     client.run(enable_journal(max_entries=MIN_JOURNAL_ENTRIES, when_full="refuse"))
     monkeypatch.setattr("leaseforge.core.transitions.enqueue.calls.wait_for_postgres", lambda *_, **__: ())
@@ -213,7 +213,7 @@ def test_row_of_a_durable_job_does_not_outlast_the_journal(engine, target, leave
 @pytest.mark.usefixtures("waits")
 def test_receipt_of_a_durable_job_expires_only_after_its_row(engine, target, leave, client, redis_url):
     def list_expiring():
-        with Redis.from_url(redis_url) as redis:
+        with raw_client(redis_url) as redis:
             return [redis.pttl(key) > 0 for job in jobs for key in redis.keys(f"*{job.receipt}")]
 
     durable = note.using(durability="journal", idempotency_key="once")

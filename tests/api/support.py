@@ -32,9 +32,9 @@ async def claim_job(store: Store, queue: str = "default", *, unique_key: str | N
     return await claim_next(store, queue)
 
 
-async def claim_next(store: Store, queue: str) -> Claim:
+async def claim_next(store: Store, queue: str, lease_ms: int = 60_000) -> Claim:
     """The job of this queue that is next, running from now on."""
-    exchanged = await store.run(exchange_call(queue, run_id=RUN_ID, number=next(NUMBERS), lease_ms=60_000, want=1))
+    exchanged = await store.run(exchange_call(queue, run_id=RUN_ID, number=next(NUMBERS), lease_ms=lease_ms, want=1))
     return exchanged.claimed[0]
 
 

@@ -13,6 +13,7 @@ from leaseforge.core.transitions.actions.queues import pause_queue
 from leaseforge.core.transitions.enqueue.calls import enqueue_job
 from leaseforge.core.transitions.settle.settlements import Outcome
 from leaseforge.features.bulk.model import ACTION_STATES, BulkAction
+from leaseforge.model.limits import MAX_LEASE_MS
 from leaseforge.model.states import JobState
 from leaseforge.model.validation import new_job
 from leaseforge_console.bulk import routes
@@ -62,7 +63,7 @@ async def add_job(store, chance, kind):
     elif kind == "completed":
         await settle(store, await claim_next(store, queue), Outcome.COMPLETE)
     elif is_claimed:
-        claimed, (error_kind, message) = await claim_next(store, queue), chance.choice(ERRORS)
+        claimed, (error_kind, message) = await claim_next(store, queue, MAX_LEASE_MS), chance.choice(ERRORS)
         failure = {"error_kind": error_kind, "error_message": message, "delay_ms": 600_000, "job_type": job.type}
         if kind != "running":
             await settle(store, claimed, Outcome.FAIL, max_attempts=1 if kind == "dead" else 9, **failure)

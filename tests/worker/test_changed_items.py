@@ -31,7 +31,7 @@ class Invoice:
     name: str
 
 
-@task
+@task(name="item_invoice")  # `map` can look it up by name, and other tests define an `invoice` in this process
 def invoice(name: str, note: str = "") -> Invoice:
     return Invoice(name)
 

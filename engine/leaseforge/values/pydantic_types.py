@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from itertools import permutations
-from types import GenericAlias
+from types import GenericAlias, UnionType
 from typing import Any, ClassVar, Literal, TypeAliasType, TypeVar, get_args, get_origin, get_type_hints, is_typeddict
 
 import msgspec
@@ -171,7 +171,9 @@ def _find_lost_type(part: Any) -> str:
 
 
 def _is_left_to_msgspec(part: Any) -> bool:
-    """The constructor of a Pydantic dataclass has checked its fields. Its validators must not get misread values."""
+    if get_origin(part) is UnionType and Any in get_args(part):  # every value fits, and stays plain JSON
+        return _holds_class(part)
+    # The constructor of a Pydantic dataclass has checked its fields. Its validators must not get misread values.
     return is_from_pydantic(_class_of(part)) and bool(_find_loss(part))
 
 

@@ -262,6 +262,16 @@ def test_worker_starts_with_a_field_that_pydantic_would_not_restore(annotation):
     assert run.codec.problems == []
 
 
+@pytest.mark.parametrize("send", [as_argument, by_name, as_signal])
+@pytest.mark.parametrize("annotation", [Line | Any, Checked | Any | None, list[Checked] | Any])
+def test_class_beside_any_has_no_constraint_to_check(send, annotation):
+    value = {"cents": 5, "note": "tip"}
+
+    Registry([taking(annotation)])
+
+    assert send(value, annotation) == value
+
+
 @pytest.mark.parametrize("annotation", [Packed, Receipt, tuple[PositiveInt, Annotated[int, msgspec.Meta(gt=0)]]])
 def test_constraint_that_nothing_would_check_is_refused(annotation):
     waiting = task(name="wait")(lambda: Steps().wait_for("it", annotation))

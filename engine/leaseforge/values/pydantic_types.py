@@ -118,14 +118,18 @@ def _create_adapter(annotation: Any, regex_engine: Literal["rust-regex", "python
 
 def _has_class_beside_dict(members: list[Any]) -> bool:
     """Compares the members of a union at any depth, as in `Model | dict` or `list[Model] | list[dict]`."""
-    return any(
-        _holds_class(one) and (other in (object, Any) or (_holds_dict(other) and _is_array(one) == _is_array(other)))
-        for one, other in permutations(members, 2)
-    )
+    return any(_holds_class(one) and _takes_dict_in_place_of(one, other) for one, other in permutations(members, 2))
+
+
+def _takes_dict_in_place_of(one: Any, other: Any) -> bool:
+    if is_typeddict(one) and is_typeddict(other):  # each names the classes of its fields
+        return False
+    takes_any_item = other is tuple or (get_origin(other) is tuple and Any in get_args(other))
+    return other in (object, Any) or (_is_array(one) == _is_array(other) and (takes_any_item or _holds_dict(other)))
 
 
 def _holds_class(annotation: Any) -> bool:
-    return any(map(_is_record, find_parts(annotation, skip=is_typeddict)))
+    return any(map(_is_record, find_parts(annotation)))
 
 
 def _holds_dict(annotation: Any) -> bool:

@@ -416,6 +416,10 @@ def test_dictionary_that_would_lose_keys_to_a_model_of_its_union_is_refused():
     assert as_argument(EVENT, Changes | None) == Changes(name="Ada")
 
 
+class Envelope(TypedDict):
+    event: Changes
+
+
 @pytest.mark.filterwarnings("ignore:.*cannot decode")
 @pytest.mark.parametrize("send", [as_argument, by_name, as_result, as_step])
 @pytest.mark.parametrize(
@@ -433,6 +437,10 @@ def test_dictionary_that_would_lose_keys_to_a_model_of_its_union_is_refused():
         ([EVENT], list[Changes] | list[Any]),
         ([[EVENT]], list[list[Changes]] | list[list[dict]]),
         ([[EVENT]], list[list[Changes]] | list[list]),
+        ([EVENT], list[Changes] | tuple),
+        ([EVENT], list[Changes] | Sequence),
+        ([EVENT], list[Changes] | tuple[Any, ...]),
+        ({"event": EVENT}, Envelope | dict),
         ({"all": [EVENT]}, Mapping[str, list[Changes]] | dict),
     ],
 )

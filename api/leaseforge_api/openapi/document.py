@@ -138,7 +138,9 @@ def _response(path: str, response: dict[str, Any]) -> dict[str, Any]:
     if path not in _STREAMS:
         return response
     content_type, example = _STREAMS[path]
-    return response | {"content": {content_type: {"schema": {"type": "string"}, "example": example}}}
+    # Before OpenAPI 3.2, tools disagree on whether the schema of an event stream is that of its body or of each event.
+    schema = {} if content_type == "text/event-stream" else {"type": "string"}
+    return response | {"content": {content_type: {"schema": schema, "example": example}}}
 
 
 def _codes(path: str, method: str, operation: dict[str, Any]) -> Iterator[str]:

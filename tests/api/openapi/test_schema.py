@@ -77,6 +77,22 @@ def test_the_server_does_what_its_description_says(api_server: SharedServer, tmp
     examine(api_server, tmp_path, *options.split(), within_s=380)
 
 
+def test_events_of_a_job_fit_the_description(api_server: SharedServer) -> None:
+    import schemathesis  # the quick tests collect this file without it
+    from schemathesis.specs.openapi.checks import response_schema_conformance
+
+    with api_server.process.client(api_server.admin) as client:
+        job_id = client.post("/api/jobs", json={"type": "recite"}).json()["id"]
+        client.post(f"/api/jobs/{job_id}/cancel").raise_for_status()
+        description = schemathesis.openapi.from_dict(client.get("/api/openapi.json").json())
+    case = description["/api/jobs/{job_id}/stream"]["GET"].Case(path_parameters={"job_id": job_id})
+
+    response = case.call(base_url=api_server.process.url, headers=dict(api_server.admin))
+
+    assert "event: end" in response.text
+    case.validate_response(response, checks=[response_schema_conformance])
+
+
 @pytest.mark.soak
 @pytest.mark.timeout(1_300)
 def test_the_server_does_what_its_description_says_for_long(api_server: SharedServer, tmp_path: Path) -> None:

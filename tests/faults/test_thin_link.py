@@ -145,11 +145,8 @@ async def test_clients_read_all_steps_of_a_job(thin_url, redis_url, client):
 
     with Client(thin_url) as distant:
         assert len(distant.steps(job)) == MOST_STEPS + 1
-    async with AsyncClient(thin_url, timeout=30) as distant:
-        assert len(await distant.steps(job)) == MOST_STEPS + 1
     async with AsyncClient(thin_url) as distant:
-        with pytest.raises(StoreUnavailable, match=SIZE_AND_TIME):
-            await distant.steps(job)
+        assert len(await distant.steps(job)) == MOST_STEPS + 1
 
 
 def test_a_server_stores_lists_and_exports_the_largest_jobs(thin_url, client, processes):
